@@ -33,12 +33,14 @@ impl Features {
     /// among [`SUPPORTED`](Self::SUPPORTED).
     #[doc(hidden)]
     pub const IS_DEGRADED: Self = Self(1 << 20);
+    /// The member says whether it has found its cluster.
+    pub const CLUSTER_SEARCH: Self = Self(1 << 34);
     /// The features of version 0.13, which end with bit 33. A handshake refuses a peer that lacks one of them.
     ///
     /// Each offer of that version has them, whatever its options are. A record may have fewer.
     pub const REQUIRED: Self = Self(0x3_feef_efff);
     /// All features of this version.
-    pub const SUPPORTED: Self = Self::REQUIRED;
+    pub const SUPPORTED: Self = Self::REQUIRED.union(Self::CLUSTER_SEARCH);
     const KNOWN: Self = Self::SUPPORTED.union(Self::IS_CLIENT).union(Self::IS_DEGRADED);
 
     /// Whether the set has all of `other`.

@@ -50,6 +50,11 @@ struct ShardsPage;
 #[doc = include_str!("../../docs/guide/clients.md")]
 struct ClientsPage;
 
+/// Compiles the code in docs/guide/joining.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/joining.md")]
+struct JoiningPage;
+
 /// Compiles and runs the code in docs/guide/own-gossip.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/own-gossip.md")]

@@ -17,6 +17,7 @@ mod peers;
 mod publish_queue;
 mod reachability;
 mod rumor_channel;
+mod search;
 mod sources;
 mod subscriber_queue;
 pub(crate) mod subscription;
@@ -59,6 +60,7 @@ use crate::{
         peers::FormerMembers,
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
+        search::SearchInbox,
         sources::{Sources, Work, when_woken},
     },
     ordered_watch,
@@ -97,6 +99,7 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
+    search_inbox: Arc<SearchInbox>,
     detects_crashes: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -246,10 +249,12 @@ impl Gossip {
             degraded: Arc::default(),
             reachability: Reachability::default(),
             relay,
+            search_inbox: Arc::default(),
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
         let degraded = Arc::clone(&driver.degraded);
+        let search_inbox = Arc::clone(&driver.search_inbox);
         let [control, gossip] = inboxes;
         let crash_checks = CrashChecks::new(endpoint.clone(), detects_crashes.clone());
         let sources =
@@ -276,6 +281,7 @@ impl Gossip {
             unsent,
             degraded,
             relay: relay_handle,
+            search_inbox,
             detects_crashes,
             task,
         })
@@ -291,7 +297,12 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future may leave a conn to the node, and members may still be added.
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let node = self.endpoint.connect_once(addr).await?;
+        self.join_connected(self.endpoint.connect_once(addr).await?).await
+    }
+
+    /// Like [`join`](Self::join), for a node to which the endpoint has just connected.
+    #[doc(hidden)]
+    pub async fn join_connected(&self, node: NodeId) -> Result<NodeId, JoinError> {
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         let mut asked = None;
         for _ in 0..MAX_JOIN_ATTEMPTS {
@@ -313,6 +324,13 @@ impl Gossip {
             }
         }
         Err(JoinError::Silent(node))
+    }
+
+    /// Begins an exchange of the lists of members with a node. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn exchange_members(&self, node: NodeId) {
+        // An error means that membership has ended.
+        drop(self.commands.send(Command::Contact(node)).await);
     }
 
     /// Whether a seed will still reply to the last request of a join. One that many nodes join acks a request long
@@ -529,6 +547,7 @@ struct Driver {
     degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
     relay: Relay,
+    search_inbox: Arc<SearchInbox>,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
 }
 
@@ -636,7 +655,9 @@ impl Driver {
             let Some(message) = message else { return Work::Stop };
             if is_tree_message(&message.bytes) {
                 self.receive_broadcast(message.from, message.bytes, rng);
-            } else if let Some(Message { from, bytes, .. }) = self.relay.take(message) {
+            } else if let Some(message) = self.relay.take(message)
+                && let Some(Message { from, bytes, .. }) = self.search_inbox.take(message)
+            {
                 return Work::Input(Input::Received { from, bytes });
             }
         }

@@ -171,7 +171,8 @@ impl Node {
 
     /// Waits until the node has joined, if its configuration has addresses to join. Never returns
     /// if the node leaves before that. From then on, a subscription to a topic gets each message that
-    /// is published, or a gap. Cancel-safe.
+    /// is published, or a gap. The nodes that it has joined may be newcomers themselves, so wait for
+    /// [`synced`](Self::synced) before you act on the list of members. Cancel-safe.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
@@ -306,6 +307,7 @@ impl Node {
     /// # #[derive(serde::Serialize, serde::Deserialize)] struct Load;
     /// # impl rumormill::Call for Load { const NAME: &str = "load/1"; type Reply = u32; type Error = rumormill::Never; }
     /// # async fn example(node: rumormill::Node) {
+    /// node.synced().await;
     /// let mut results = node.query(node.state().view().ids(), Load);
     /// while let Some((member, load)) = results.next().await {
     ///     println!("{member}: {load:?}");
@@ -411,7 +413,7 @@ impl Node {
         self.state().select(selector)
     }
 
-    /// Waits until the node has joined and has the state of all live members: see
+    /// Waits until the node has found its cluster and has the state of all live members: see
     /// [`ClusterState::synced`]. Cancel-safe.
     ///
     /// ```

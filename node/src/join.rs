@@ -11,7 +11,9 @@ mod lookups;
 mod reason;
 mod requested;
 mod round;
+mod search;
 mod status;
+mod turns;
 
 mod discovery;
 mod remembered;
@@ -26,6 +28,7 @@ use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_endpoint::{Denied, Endpoint, Jitter, Retry};
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
+use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
@@ -34,10 +37,11 @@ use tokio::{
 };
 use tracing::debug;
 
-use self::{discovery::Gains, lookups::Lookups, reason::Reason, screen::Screen};
+use self::{discovery::Gains, look::Looks, lookups::Lookups, reason::Reason, screen::Screen};
 pub use self::{
     discovery::{Discovery, REMEMBERED},
     requested::RequestedJoins,
+    search::{ClusterSearch, SEARCH_TIMEOUT, recode_search_message},
     source_task::SourceStatus,
     status::{JoinAttempt, JoinStatus},
 };
@@ -52,6 +56,8 @@ pub(crate) struct JoinLoop {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
     lookups: Lookups,
+    looks: Looks,
+    pub(crate) search: Arc<ClusterSearch>,
     pub(crate) discovery: Arc<Discovery>,
     gains: Gains,
     /// The addresses of this node, which are not joined.
@@ -84,6 +90,7 @@ impl JoinLoop {
     /// Starts the sources of the settings and those of the program, and returns the loop that asks them.
     pub(crate) fn new(
         (endpoint, gossip, registry): (&Arc<Endpoint>, &Arc<Gossip>, &Arc<Registry>),
+        protocols: &Protocols,
         own_addrs: OwnAddressReader,
         (join_addrs, ready_sender): (watch::Receiver<Vec<Addr>>, watch::Sender<bool>),
         settings: &Settings,
@@ -98,7 +105,10 @@ impl JoinLoop {
         };
         let advertised = own_addrs.advertised.clone();
         let discovery = Discovery::start(screen, gossip, advertised, settings, sources);
+        let layers = (endpoint, gossip, protocols);
         Self {
+            search: ClusterSearch::start(layers, status.clone(), discovery.clone(), settings),
+            looks: Looks::new(),
             endpoint: endpoint.clone(),
             gossip: gossip.clone(),
             lookups: Lookups::new(
@@ -123,21 +133,24 @@ impl JoinLoop {
         let rng = StdRng::from_rng(&mut self.rng);
         tokio::select! {
             biased;
-            () = self.requested.clone().repeat(self.gossip.clone(), rng) => (),
+            () = self.requested.clone().repeat(self.endpoint.clone(), self.gossip.clone(), rng) => (),
             () = self.keep_joined() => (),
         }
     }
 
     async fn keep_joined(mut self) {
         let mut attempt = 0_u32;
+        let mut has_had_round = false;
         while !self.gossip.is_over() {
             if self.join_addrs.has_changed().unwrap_or(false) {
                 self.status.forget_attempts();
+                self.looks = Looks::new();
             }
             let addrs = self.join_addrs.borrow_and_update().clone();
             let has_seeds = !addrs.is_empty() || self.discovery.is_configured();
             let has_any = has_seeds || self.discovery.has_sources();
-            let is_done = !has_any || !self.gossip.read_members(is_alone);
+            // A newcomer may join this node before the first round, which still has to look for the cluster.
+            let is_done = !has_any || (has_had_round && !self.gossip.read_members(is_alone));
             // A node that only remembers members does not wait for them.
             if !has_seeds {
                 self.set_joined();
@@ -147,17 +160,20 @@ impl JoinLoop {
             let outcome = if is_done {
                 JoinOutcome::Joined
             } else {
+                self.looks.stop_dialling();
                 tokio::select! {
                     biased;
                     Ok(()) = join_addrs.changed() => continue,
                     outcome = self.join_round(&addrs) => if has_seeds { outcome } else { JoinOutcome::Joined },
                 }
             };
+            has_had_round = true;
             self.status.end_round();
+            self.search.on_round_ended();
             match outcome {
                 JoinOutcome::Joined => self.set_joined(),
                 // That does not show that members admit it.
-                JoinOutcome::OnlyOwnAddrs => drop(self.ready_sender.send_replace(true)),
+                JoinOutcome::OnlyOwnAddrs => self.set_ready(),
                 // It was a member before.
                 JoinOutcome::Refused if *self.ready_sender.borrow() => {
                     self.status.set_cut_off(true);
@@ -179,7 +195,7 @@ impl JoinLoop {
                     tokio::select! {
                         biased;
                         () = watch_admission(&endpoint, &gossip, &status), if outcome == JoinOutcome::OnlyOwnAddrs => (),
-                        () = self.wait_to_retry(wait) => (),
+                        () = self.wait_to_retry(&addrs, wait) => (),
                     }
                 }
             }
@@ -188,6 +204,12 @@ impl JoinLoop {
 
     fn set_joined(&self) {
         self.status.set_cut_off(false);
+        self.set_ready();
+    }
+
+    fn set_ready(&self) {
+        // First, so that a node that has joined a running cluster has that when it is ready.
+        self.search.on_joined();
         self.ready_sender.send_replace(true);
     }
 
@@ -232,21 +254,24 @@ impl JoinLoop {
         }
     }
 
-    /// Waits for `wait`, but no longer than until a member is live or there are other addresses.
-    async fn wait_to_retry(&mut self, wait: Duration) {
+    /// Waits for `wait`, but no longer than until a member is live or there are other addresses. Meanwhile looks for
+    /// the seeds, which wait only for seconds to be found.
+    async fn wait_to_retry(&mut self, addrs: &[Addr], wait: Duration) {
+        let gossip = self.gossip.clone();
+        let mut join_addrs = self.join_addrs.clone();
         tokio::select! {
             biased;
             () = sleep_until(Instant::now() + wait) => (),
-            _ = self.gossip.wait_for(|members| !is_alone(members)) => (),
-            () = self.gains.next() => (),
-            changed = self.join_addrs.changed() => if changed.is_err() { pending().await },
+            _ = gossip.wait_for(|members| !is_alone(members)) => (),
+            () = self.look_until_gain(addrs, true) => (),
+            changed = join_addrs.changed() => if changed.is_err() { pending().await },
         }
     }
 }
 
 /// Notes when no member admits this node any more, or one does again. Returns only if the runtime ends.
 async fn watch_admission(endpoint: &Endpoint, gossip: &Gossip, status: &JoinStatus) {
-    let mut ticks = interval(LOOK_INTERVAL);
+    let mut ticks = interval(ADMISSION_INTERVAL);
     let mut last_reached = None;
     // Members that refuse this node soon count as failed here.
     let counts = |member: &MemberInfo| member.standing != MemberStatus::Left;
@@ -319,8 +344,8 @@ fn is_advertised(addr: &Addr, members: &[MemberInfo]) -> bool {
     advertised.any(|other| other.scheme() == addr.scheme() && other.rest() == addr.rest())
 }
 
-/// How often one of the addresses to join is dialled while the node has live members.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a node checks whether the members still admit it.
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(5);
 /// Joins at the same time.
 const MAX_CONCURRENT_JOINS: usize = 8;
 /// The delays between rounds. Their number is not limited.

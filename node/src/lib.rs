@@ -30,7 +30,11 @@ pub use admission::{
 #[doc(hidden)]
 pub use client::recode_client_frame;
 pub use client::{Client, FollowError, Followers};
-pub use join::{Discovery, JoinAttempt, JoinStatus, REMEMBERED, RequestedJoins, SourceStatus};
+pub use join::{
+    ClusterSearch, Discovery, JoinAttempt, JoinStatus, REMEMBERED, RequestedJoins, SourceStatus,
+};
+#[doc(hidden)]
+pub use join::{SEARCH_TIMEOUT, recode_search_message};
 pub use node_core::{Departure, Listening, NodeCore, Schedule, StartOptions, Starting, routes};
 
 // Unit tests need the transports that it links.

@@ -42,7 +42,7 @@ use crate::{
     addresses::OwnProfile,
     admission::{Admitter, Context},
     client::Followers,
-    join::{Discovery, JoinStatus, RequestedJoins},
+    join::{ClusterSearch, Discovery, JoinStatus, RequestedJoins},
     tickets::StateLock,
 };
 
@@ -78,6 +78,8 @@ pub struct NodeCore {
     pub became_ready: Arc<Notify>,
     pub join_status: Arc<JoinStatus>,
     pub discovery: Arc<Discovery>,
+    pub search: Arc<ClusterSearch>,
+    search_task: AbortHandle,
     join_task: AbortHandle,
     /// The tasks that run until the calls and streams of a leave have ended.
     tasks: Mutex<JoinSet<()>>,
@@ -151,6 +153,7 @@ impl NodeCore {
 impl Drop for NodeCore {
     fn drop(&mut self) {
         self.join_task.abort();
+        self.search_task.abort();
         self.protocols.close();
     }
 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
@@ -71,7 +71,11 @@ pub(crate) struct Dispatcher {
     pub(crate) workers_due: Mutex<Option<Instant>>,
     /// Why the cluster does not admit this node, while that is so.
     pub(crate) exclusion: RwLock<Option<Box<str>>>,
+    pub(crate) join_obstacle: OnceLock<JoinObstacle>,
 }
+
+/// Returns why the node has not found its cluster, while that is so.
+pub(crate) type JoinObstacle = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// A protocol that is served.
 pub(crate) struct Served {
@@ -131,6 +135,7 @@ impl Dispatcher {
             called: Called::default(),
             workers_due: Mutex::default(),
             exclusion: RwLock::default(),
+            join_obstacle: OnceLock::new(),
         })
     }
 

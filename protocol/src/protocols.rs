@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     call::{EncodedCall, PendingCall},
-    dispatcher::Dispatcher,
+    dispatcher::{Dispatcher, JoinObstacle},
     error::ServeError,
     interceptor::Interceptor,
     metadata::{Propagation, Propagator},
@@ -90,6 +90,19 @@ impl Protocols {
     #[doc(hidden)]
     pub fn set_exclusion(&self, reason: Option<Box<str>>) {
         *self.0.exclusion.write() = reason;
+    }
+
+    /// Sets the function that says why this node has not found its cluster. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn explain_joining(&self, obstacle: JoinObstacle) {
+        self.0.join_obstacle.get_or_init(|| obstacle);
+    }
+
+    /// Returns the text for an error of what waits for the cluster, while this node has not found that.
+    #[doc(hidden)]
+    pub fn why_not_joined(&self) -> Option<String> {
+        let obstacle = self.0.join_obstacle.get()?()?;
+        Some(format!("this node has not joined its cluster: {obstacle}"))
     }
 
     /// The counters at this moment.

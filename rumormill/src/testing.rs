@@ -231,8 +231,8 @@ impl Cluster {
         &self.network
     }
 
-    /// Waits until the live members of each running node are exactly the other running nodes, and it knows
-    /// the tags and the readiness that they have set. It does not wait for changes that they make meanwhile.
+    /// Waits until each running node has found the cluster, its live members are exactly the other running nodes, and
+    /// it knows the tags and the readiness that they have set. It does not wait for changes that they make meanwhile.
     ///
     /// # Panics
     /// If that takes ten minutes of tokio's clock, as it does during a partition.

@@ -151,7 +151,9 @@ impl<C: Call> ShardCall<C> {
                 return Err(own_error(ErrorKind::Closed, &ErrorKind::Closed.to_string()).into());
             }
             if Instant::now() + delay >= deadline {
+                let not_joined = client.protocols.why_not_joined();
                 let reason = if owner.is_some() { NO_HOLDER } else { NO_OWNER };
+                let reason = not_joined.as_deref().unwrap_or(reason);
                 return Err(last_error
                     .unwrap_or_else(|| own_error(ErrorKind::NoMember, reason))
                     .into());

@@ -58,13 +58,13 @@ impl ClusterState {
     #[doc(hidden)]
     pub fn start(
         (endpoint, gossip, protocols): (&Arc<Endpoint>, &Gossip, &Protocols),
-        has_joined: watch::Receiver<bool>,
+        has_cluster: watch::Receiver<bool>,
         timeout: Duration,
         limits: (usize, usize),
         seed: Option<u64>,
     ) -> Result<Self, ServeError> {
         let rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
-        let driver = Driver::start(endpoint, gossip, protocols, has_joined, timeout, limits, rng)?;
+        let driver = Driver::start(endpoint, gossip, protocols, has_cluster, timeout, limits, rng)?;
         Ok(Self {
             driver,
             services: Arc::new(Mutex::new(Services::new(seed))),
@@ -224,8 +224,13 @@ impl ClusterState {
         Some(view)
     }
 
-    /// Waits until the node has joined, and has a state of each member that it knows to be live. Later
-    /// changes may still be on their way. A member that ignores ten requests for its state is logged, and
+    /// Waits until the node has found its cluster, and has a state of each member that it knows to be live.
+    ///
+    /// A node finds its cluster through a member that has found it. If there is none, the node founds the cluster
+    /// after it has tried all addresses that it knows, and has waited 4 s for a running cluster to dial it. A node
+    /// that listens only on ephemeral ports does not wait.
+    ///
+    /// Later changes may still be on their way. A member that ignores ten requests for its state is logged, and
     /// not waited for any longer. Never returns if the node leaves before that. Cancel-safe.
     pub async fn synced(&self) {
         let has_all = |replica: &Replica| replica.is_synced() && replica.has_large_states();

@@ -58,7 +58,8 @@ pub(crate) struct Driver {
     /// It is locked after the replica.
     pub(crate) key_watches: Mutex<KeyWatches>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
-    pub(crate) has_joined: watch::Receiver<bool>,
+    /// Whether the node has found or founded its cluster.
+    pub(crate) has_cluster: watch::Receiver<bool>,
     pub(crate) started: Instant,
     view_changes: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
@@ -113,7 +114,7 @@ impl Driver {
         endpoint: &Arc<Endpoint>,
         gossip: &Gossip,
         protocols: &Protocols,
-        has_joined: watch::Receiver<bool>,
+        has_cluster: watch::Receiver<bool>,
         timeout: Duration,
         (max_local, max_total): (usize, usize),
         rng: StdRng,
@@ -147,7 +148,7 @@ impl Driver {
             }),
             key_watches: Mutex::default(),
             values: Mutex::default(),
-            has_joined,
+            has_cluster,
             started: Instant::now(),
             view_changes: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
@@ -250,16 +251,16 @@ impl Driver {
         self.runtime.spawn(boxed(task.instrument(self.span.clone())))
     }
 
-    /// Waits until the node has joined and has the summary of each live member. Returns false if it leaves
+    /// Waits until the node has its cluster, and the summary of each live member. Returns false if it leaves
     /// first.
     pub(crate) async fn synced(&self) -> bool {
         self.view();
-        let has_joined = || {
-            let cannot_join = self.has_joined.has_changed().is_err() || self.has_ended();
-            let has_joined = *self.has_joined.borrow();
-            (has_joined || cannot_join).then_some(has_joined)
+        let has_cluster = || {
+            let cannot_join = self.has_cluster.has_changed().is_err() || self.has_ended();
+            let has_cluster = *self.has_cluster.borrow();
+            (has_cluster || cannot_join).then_some(has_cluster)
         };
-        self.changed.until(has_joined).await && self.has_states().await
+        self.changed.until(has_cluster).await && self.has_states().await
     }
 
     /// Waits until the node has the summary of each live member. Returns false if it leaves first.
@@ -395,7 +396,7 @@ impl Driver {
 
     async fn run(self: Arc<Self>, mut membership: Membership) {
         let mut calls = Calls::new();
-        let mut has_joined = self.has_joined.clone();
+        let mut has_cluster = self.has_cluster.clone();
         let mut is_joining = true;
         loop {
             let is_active = self.locked.lock().is_active;
@@ -408,7 +409,7 @@ impl Driver {
                 changed = membership.others.changed(), if is_active => if changed.is_err() { break },
                 Ok(()) = membership.degraded.changed() => self.with(|_, _| ()),
                 () = self.wake.notified() => (),
-                _ = has_joined.wait_for(|has_joined| *has_joined), if is_active && is_joining => {
+                _ = has_cluster.wait_for(|has_cluster| *has_cluster), if is_active && is_joining => {
                     is_joining = false;
                     self.changed.notify();
                 }

@@ -104,6 +104,12 @@ pub enum SharedError {
         /// The name, shortened and escaped.
         name: Box<str>,
     },
+    /// The node has not found its cluster for a minute. It goes on looking.
+    #[error("{reason}")]
+    NotJoined {
+        /// What the node is waiting for.
+        reason: Box<str>,
+    },
     /// Live holders have not sent the value for a minute. This node goes on with what it has.
     #[error("{node} holds the shared value but does not send it; check the connection to it")]
     NoReply {
@@ -178,7 +184,7 @@ impl<T: Merge> Shared<T> {
         self.0.holder.current.subscribe()
     }
 
-    /// Waits until this node has joined, and has merged the value of a member that is synced itself, or of
+    /// Waits until this node has found its cluster, and has merged the value of a member that is synced itself, or of
     /// all members that hold it. While it cannot get that value, it logs why, and this goes on waiting. It also
     /// returns once the node has left. Cancel-safe.
     pub async fn synced(&self) {
@@ -191,7 +197,7 @@ impl<T: Merge> Shared<T> {
     /// [`SharedError::Closed`], [`SharedError::Incompatible`] and [`SharedError::NoReply`]. After the last
     /// two the node keeps trying, so a later call succeeds once it has the value, or those holders are gone.
     pub async fn try_synced(&self) -> Result<(), SharedError> {
-        self.0.holder.synced(|_| true).await
+        self.0.holder.try_synced().await
     }
 }
 

@@ -72,6 +72,10 @@ impl Page {
     /// Formats the status of a node and its process.
     fn format(mut self, status: &Status, process: &Process) -> Vec<String> {
         self.push_node(&status.info);
+        self.push_all(
+            "looking",
+            status.looking.iter().map(|why| format!("for its cluster: {why}")),
+        );
         let ends = |time: &String| format!("valid until {time}");
         self.push_all("ticket", status.ticket_expires.iter().map(ends));
         self.push_all("cert", status.certificate_expires.iter().map(ends));

@@ -24,6 +24,7 @@ mod nats_ops;
 mod protocols;
 mod proxy_headers;
 mod relay;
+mod search;
 mod shards;
 mod signed_messages;
 mod states;
@@ -53,6 +54,7 @@ pub use nats_ops::nats_ops;
 pub use protocols::protocols;
 pub use proxy_headers::proxy_headers;
 pub use relay::relay;
+pub use search::search;
 pub use shards::shards;
 pub use signed_messages::signed_messages;
 pub use states::states;
@@ -90,6 +92,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "protocols", run: protocols },
     Target { name: "proxy_headers", run: proxy_headers },
     Target { name: "relay", run: relay },
+    Target { name: "search", run: search },
     Target { name: "shards", run: shards },
     Target { name: "signed_messages", run: signed_messages },
     Target { name: "states", run: states },

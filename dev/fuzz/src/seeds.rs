@@ -42,6 +42,9 @@ pub fn seeds() -> Vec<Seed> {
         if name == "compressed bytes" {
             add("compression", name, bytes.clone());
         }
+        if name.starts_with("search ") {
+            add("search", name, bytes[1..].to_vec());
+        }
         if name.starts_with("shard ") {
             add("shards", name, bytes.clone());
         }

@@ -67,7 +67,11 @@ function alertProblems(alerts) {
  */
 function joinProblems({ process, status }) {
   const failed = (status?.join_attempts ?? []).filter((it) => it.reason !== null).slice(0, MAX_JOIN_ATTEMPTS);
-  if (process?.ready !== false || failed.length === 0) return [];
+  if (process?.ready !== false) return [];
+  if (failed.length === 0) {
+    if (status?.looking === undefined) return [];
+    return [{ level: "warn", text: "This node is still looking for its cluster.", advice: plain(status.looking), explains: ["RumormillNotReady"] }];
+  }
   const advice = failed.map((it) => `${plain(it.address)}: ${plain(it.reason ?? "")}`).join("\n");
   return [{ level: "bad", text: "This node cannot join its cluster.", advice, explains: ["RumormillNotReady"] }];
 }

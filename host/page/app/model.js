@@ -65,6 +65,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number} rumors_lost
  * @property {Refusal[]} [refusals]
  * @property {{ what: string, reason: string, age_seconds: number }[]} [incidents]
+ * @property {string} [looking] what the node waits for while it looks for its cluster
  * @property {{ address: string, reason: string | null }[]} [join_attempts]
  * @property {{ source: string, problem: string | null }[]} [sources]
  */

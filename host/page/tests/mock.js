@@ -78,6 +78,7 @@ export class Mock {
   /** The refusals of GET /status. */
   refusals = /** @type {unknown[]} */ ([]);
   /** The attempts to join of GET /status. The node is ready unless the first one has failed. */
+  looking = /** @type {string | undefined} */ (undefined);
   joinAttempts = /** @type {{ address: string, reason: string | null }[]} */ ([]);
   /** The page of GET /metrics. */
   metrics = "rumormill_ready 1\n";
@@ -199,7 +200,7 @@ export class Mock {
    * @returns {unknown}
    */
   #read(path) {
-    const process = { version: "0.0.0", ready: !this.joinAttempts[0]?.reason, uptime_seconds: 90_000, cpu_seconds: 9, resident_memory_bytes: 30 << 20 };
+    const process = { version: "0.0.0", ready: !(this.joinAttempts[0]?.reason || this.looking), uptime_seconds: 90_000, cpu_seconds: 9, resident_memory_bytes: 30 << 20 };
     const passed = Math.round(Date.now() * 9 + 8000 * Math.sin(Date.now() / 3000));
     const transport = { conns: 3, failed_dials: 1, bytes_in: passed, bytes_out: passed, round_trip_seconds: { p50: 0.001, p99: 0.01 } };
     const messages = { bulk: { dropped_by_reason: { unreachable: 3 }, overflowed: 0 } };
@@ -219,6 +220,7 @@ export class Mock {
       case "/status":
         return {
           ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0, join_attempts: this.joinAttempts },
+          looking: this.looking,
           ...{ transports: { tcp: transport }, messages, rejected_by_reason: { denied: 2 }, refusals: this.refusals },
         };
       default:

@@ -192,11 +192,13 @@ test("the names of pods keep their end, and those of hosts their start", { skip:
   await mock.stop();
 });
 
-test("lost jobs and a failed join need attention", { skip: SKIP }, async () => {
+test("lost jobs, a search for the cluster and a failed join need attention", { skip: SKIP }, async () => {
   const mock = new Mock();
   const { page, problems } = await open(browser, await mock.start());
   const attention = page.locator("#attention li");
   await attention.filter({ hasText: "Nothing." }).waitFor();
+  mock.looking = "it has <just> started";
+  await attention.filter({ hasText: /still looking for its cluster.*it has <just> started/ }).waitFor();
   mock.metrics = 'rumormill_ready 0\nrumormill_topic_given_up_total{topic="jobs"} 34000\n';
   mock.joinAttempts = [{ address: "tcp://10.0.0.9:7946", reason: "it is of another cluster" }];
   await attention.filter({ hasText: /has given up messages .*topic jobs, 34,000 since it started/ }).waitFor();

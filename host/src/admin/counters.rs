@@ -63,7 +63,7 @@ const REQUESTS: &[Family<AdminCounters>] = families! { |counters|
 };
 
 const READY: &[Family<bool>] = families! { |is_ready|
-    /// 1 if the node has joined or has nothing to join, is admitted, and is not cut off, starting, draining or degraded; else 0.
+    /// 1 if the node has found or founded its cluster, is admitted, and is not cut off, starting, draining or degraded; else 0.
     Gauge "rumormill_ready" => *is_ready;
 };
 

@@ -47,6 +47,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let mut messages: BTreeMap<String, _> =
         classes.map(|(name, class)| (name.into(), messages(class))).collect();
     messages.entry("bulk".into()).or_default().dispatched = node.endpoint().dispatched();
+    let looking = node.core().search.obstacle();
     json::Status {
         info: self::node(node),
         members: members.chain(replaced.map(|count| ("replaced".into(), count))).collect(),
@@ -65,7 +66,8 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         issuers: node.core().admitter.count_by_issuer(&live),
         permissive: operator.settings().admission.permissive,
         rumors_lost: metrics.gossip.rumors_lost,
-        joining: !node.core().has_joined() || node.core().join_status.misses_cluster(&others),
+        joining: looking.is_some() || node.core().join_status.misses_cluster(&others),
+        looking,
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
         sources: operator.sources().into_iter().map(source).collect(),
         last_reload: operator

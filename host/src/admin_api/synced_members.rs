@@ -1,9 +1,9 @@
 //! Waits until a node knows its members with their tags, so that no client acts on a part of them.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use hyper::StatusCode;
-use rumormill_node::{JoinStatus, REMEMBERED};
+use rumormill_node::{REMEMBERED, SEARCH_TIMEOUT};
 use rumormill_state::{ClusterState, Member, Selector, View};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
@@ -16,28 +16,17 @@ use crate::{
 /// The members of a node, once they are complete. It does not keep the node running.
 pub(super) struct SyncedMembers {
     pub(super) state: ClusterState,
-    join_status: Arc<JoinStatus>,
     node: WeakNode,
 }
 
 impl SyncedMembers {
     pub(super) fn of(node: &Node) -> Self {
-        Self {
-            state: node.state().clone(),
-            join_status: node.core().join_status.clone(),
-            node: node.downgrade(),
-        }
+        Self { state: node.state().clone(), node: node.downgrade() }
     }
 
-    /// Returns the live members, once the node has joined and has their tags. Never returns if the node leaves
+    /// Returns the live members, once the node has its cluster and their tags. Never returns if the node leaves
     /// first. Cancel-safe.
     pub(super) async fn view(&self) -> View {
-        // A node without an address to join counts as joined while it still dials the members that it remembers.
-        tokio::select! {
-            biased;
-            () = self.join_status.first_round() => (),
-            _ = self.state.wait_for(|view| view.len() > 1) => (),
-        }
         loop {
             let before = self.state.view();
             self.state.tags_synced().await;
@@ -80,13 +69,29 @@ impl SyncedMembers {
 
 /// Returns a view, or an error if it does not come in time.
 pub(super) async fn within(
+    node: &Node,
     limit: Duration,
     view: impl Future<Output = View>,
 ) -> Result<View, HttpError> {
     timeout(limit, view).await.map_err(|_| {
-        let text = "the node has not joined yet, or lacks the tags of members; try again";
-        HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, SYNC_TIMEOUT)
+        let reason = node.protocols().why_not_joined();
+        try_again(
+            reason
+                .as_deref()
+                .unwrap_or("the node has not joined yet, or lacks the tags of members"),
+        )
     })
+}
+
+/// Waits for a node that is about to find or to found its cluster, and fails with the reason if it has not. Cancel-safe.
+pub(super) async fn check_has_cluster(node: &Node) -> Result<(), HttpError> {
+    timeout(SEARCH_TIMEOUT, node.core().search.ended()).await.unwrap_or_default();
+    node.protocols().why_not_joined().map_or(Ok(()), |reason| Err(try_again(&reason)))
+}
+
+fn try_again(reason: &str) -> HttpError {
+    let text = format!("{reason}; try again");
+    HttpError::retry_later(StatusCode::SERVICE_UNAVAILABLE, text, SYNC_TIMEOUT)
 }
 
 /// Fails with the reason while the cluster does not admit the node.
@@ -101,7 +106,7 @@ pub(super) async fn wait_for_tags(node: &Node) {
     let looking = async {
         let (_, mut members) = node.gossip().watch_records();
         let join_status = node.core().join_status.clone();
-        // As in `SyncedMembers::view`, which would have all members exchange their states.
+        // A node without an address to join counts as joined while it still dials the members that it remembers.
         tokio::select! {
             biased;
             () = join_status.first_round() => (),
@@ -128,7 +133,8 @@ fn remembered_addrs(node: &Node) -> usize {
     node.operator().sources().iter().find(|it| *it.source == *REMEMBERED).map_or(0, |it| it.found)
 }
 
-/// How long after its start a node may be [alone](is_alone). Members dial a missing seed every 5 s.
+/// How long after its start a node may be [alone](is_alone). Its network may come up late, and members of 0.13
+/// dial a missing seed only every 5 s.
 pub(super) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a request waits for the states of members. A node fetches them only from their first use on.
 pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);

@@ -24,7 +24,7 @@ pub struct NodeInfo {
     pub advertised: Option<Vec<String>>,
     /// The addresses at which it listens, as they are bound.
     pub listen: Vec<String>,
-    /// Whether it has joined or has nothing to join, is admitted, and is not cut off, starting, draining or degraded.
+    /// Whether it has found or founded its cluster, is admitted, and is not cut off, starting, draining or degraded.
     pub ready: bool,
     /// Why it is not ready, as a sentence. The field is missing if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,6 +71,9 @@ pub struct Status {
     /// Whether the node tries to join its cluster, and has not succeeded. The field is missing otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joining: bool,
+    /// What the node is waiting for, while it is looking for its cluster. The field is missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub looking: Option<String>,
     /// The last attempt at each address to join, the latest first.
     pub join_attempts: Vec<JoinAttempt>,
     /// The sources of addresses to join. The field is missing if there are none.

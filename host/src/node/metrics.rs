@@ -97,7 +97,7 @@ The admin API adds these:
 
 | metric | type | labels | meaning |
 |---|---|---|---|
-| `rumormill_ready` | gauge | | 1 if the node has joined or has nothing to join, is admitted, and is not cut off, starting, draining or degraded; else 0. |
+| `rumormill_ready` | gauge | | 1 if the node has found or founded its cluster, is admitted, and is not cut off, starting, draining or degraded; else 0. |
 | `rumormill_admin_requests_total` | counter | `answer` | Requests that were answered, by the first digit of their status: 2xx, 4xx, 5xx. |
 | `rumormill_admin_conns` | gauge | | Conns that are open to the administration. |
 | `rumormill_admin_turned_away_total` | counter | | Conns that were cut off because they took too long, or others needed their place. |

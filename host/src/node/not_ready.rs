@@ -12,7 +12,8 @@ pub enum NotReady {
     DegradedByProgram,
     /// Its program or an operator has made it drain.
     Draining,
-    /// It has not reached a member yet.
+    /// It is still looking for its cluster: it has reached no member, or only nodes that are looking, too. A first node
+    /// is in this state for 4 s, since a running cluster may find it.
     Joining,
     /// It leaves or has left, or another process has its key.
     Leaving,

@@ -61,8 +61,8 @@ impl<'a> Operator<'a> {
         self.core().broker_addresses.clone()
     }
 
-    /// Whether the node takes part in the cluster: it listens, has not left, has joined if its
-    /// configuration has addresses to join, and its [`Readiness`] is not starting, draining or degraded.
+    /// Whether the node takes part in the cluster: it listens, has not left, has found or founded its
+    /// cluster, and its [`Readiness`] is not starting, draining or degraded.
     pub fn is_ready(self) -> bool {
         self.why_not_ready().is_none()
     }
@@ -83,6 +83,7 @@ impl<'a> Operator<'a> {
             _ if exclusion.is_some() || core.join_status.is_cut_off() => NotReady::Refused,
             _ if !has_joined && core.join_status.was_refused() => NotReady::Refused,
             _ if !has_joined => NotReady::Joining,
+            Readiness::Ready if !core.search.has_cluster() => NotReady::Joining,
             Readiness::Ready => return None,
             Readiness::Draining => NotReady::Draining,
             Readiness::Degraded if self.0.is_degraded() => NotReady::Degraded,

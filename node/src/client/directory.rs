@@ -27,11 +27,13 @@ use super::{
     followers::Followers,
     wire::{Entry, Frame, PROTOCOL},
 };
+use crate::join::ClusterSearch;
 
 /// What the task of a member shares with the handlers of its clients.
 pub(crate) struct Directory {
     endpoint: Arc<Endpoint>,
     has_joined: watch::Receiver<bool>,
+    search: Arc<ClusterSearch>,
     followers: Arc<Followers>,
     state: Mutex<State>,
     /// Wakes the task when it has a first reader.
@@ -67,12 +69,14 @@ impl Directory {
         (endpoint, gossip, protocols): (&Arc<Endpoint>, &Arc<Gossip>, &Protocols),
         state: &ClusterState,
         has_joined: watch::Receiver<bool>,
+        search: Arc<ClusterSearch>,
         max_conns: usize,
     ) -> (Arc<Followers>, impl Future<Output = ()> + use<>) {
         let followers = Arc::new(Followers::new(max_conns));
         let directory = Arc::new(Self {
             endpoint: endpoint.clone(),
             has_joined,
+            search,
             followers: followers.clone(),
             state: Mutex::default(),
             wanted: Notify::new(),
@@ -102,10 +106,9 @@ impl Directory {
     /// Keeps the frames current while they have readers.
     async fn publish(&self, gossip: &Gossip, state: &ClusterState) {
         self.wanted.notified().await;
+        self.search.ended().await;
         // A member that has just crashed sends no tags, and the clients must not wait for its failure.
-        while timeout(SYNC_TIMEOUT, state.tags_synced()).await.is_err()
-            && !*self.has_joined.borrow()
-        {}
+        timeout(SYNC_TIMEOUT, state.tags_synced()).await.unwrap_or_default();
         loop {
             while self.state.lock().clear_if_unread() {
                 self.wanted.notified().await;
@@ -240,6 +243,7 @@ impl Directory {
     async fn write_list(&self, mut writer: WriteHalf<Stream>, pinged: &Notify) -> io::Result<()> {
         let permit = self.followers.admit();
         let mut sent = Arc::<Frames>::default();
+        let opened = Instant::now();
         let last = loop {
             let changed = self.changed.notified();
             let frames = self.state.lock().frames.clone();
@@ -253,7 +257,9 @@ impl Directory {
             tokio::select! {
                 biased;
                 () = pinged.notified() => {
-                    if !*self.has_joined.borrow() {
+                    // A client that starts together with its cluster waits for it, as the members do.
+                    let is_late = !self.search.has_cluster() && opened.elapsed() >= LOOKING_TIMEOUT;
+                    if is_late || !*self.has_joined.borrow() {
                         break Frame::NotJoined;
                     }
                     writer.write_all(&Frame::Pong.encode()).await?;
@@ -327,6 +333,8 @@ async fn write_difference(
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the first client of a member waits for the tags of the others. Later ones arrive as changes.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a client waits for a member that is looking for its cluster. It would give up by itself after 10 s.
+const LOOKING_TIMEOUT: Duration = Duration::from_secs(8);
 /// The changes within this time are sent together. It grows with the cluster, as the cost of a list does.
 const MIN_PUBLISH_INTERVAL: Duration = Duration::from_millis(20);
 const PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);

@@ -19,23 +19,34 @@ use super::{
 };
 
 /// The attempts that are under way.
-pub(super) type Joining = JoinSet<(Addr, Result<NodeId, Reason>)>;
+pub(super) type Joining = JoinSet<Attempt>;
+
+/// An address, and the node that was joined there.
+type Attempt = (Addr, Result<NodeId, Reason>);
 
 impl JoinLoop {
-    pub(super) fn start_join(&self, addr: Addr, joining: &mut Joining) {
+    /// Returns an attempt to join at `addr`, for a [`Joining`].
+    pub(super) fn attempt(&self, addr: Addr) -> impl Future<Output = Attempt> + use<> {
+        let endpoint = self.endpoint.clone();
         let gossip = self.gossip.clone();
+        let search = self.search.clone();
         let screen = self.discovery.screen.clone();
         let tries_tcp = self.status.was_unanswered(&addr);
-        joining.spawn(async move {
+        async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
-            let joined = gossip.join(&addr).await.map_err(|error| match error {
+            let joining = async {
+                let node = endpoint.connect_once(&addr).await?;
+                search.ask_before_join(node);
+                gossip.join_connected(node).await
+            };
+            let joined = joining.await.map_err(|error| match error {
                 JoinError::Endpoint(error) if has_tcp && is_unanswered(&error) => {
                     Reason::OnlyTcp(error)
                 }
                 error => Reason::Join(error),
             });
             (addr, joined)
-        });
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_gossip::Gossip;
 use rumormill_primitives::{sync::Mutex, task::boxed};
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, hide_passwords};
 use tokio::{sync::watch, task::JoinSet};
 use tracing::warn;
 
@@ -116,6 +116,17 @@ impl Discovery {
     /// Returns what each source has found.
     pub fn statuses(&self) -> Vec<SourceStatus> {
         self.handles().iter().map(|source| source.status()).collect()
+    }
+
+    /// Describes a source that fails or lists no address, if the node has to join by one.
+    pub(super) fn problem(&self) -> Option<String> {
+        let configured = self.handles().into_iter().filter(|it| it.origin != Origin::Remembered);
+        configured.map(|source| source.status()).find_map(|status| {
+            let is_empty = status.asked_at.is_some() && status.found == 0;
+            let problem =
+                status.problem.or_else(|| is_empty.then(|| "the list is empty".into()))?;
+            Some(format!("{} finds no member: {}", status.source, hide_passwords(&problem)))
+        })
     }
 
     fn handles(&self) -> Vec<Arc<SourceHandle>> {

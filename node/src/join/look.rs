@@ -1,67 +1,159 @@
-//! Looks for other parts of the cluster while the node has members.
+//! Looks for missing seeds and for other parts of the cluster, between the rounds of joining.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rand::{RngExt, seq::SliceRandom};
 use rumormill_gossip::MemberInfo;
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, timeout_at},
+use tokio::time::{Instant, timeout_at};
+use tracing::debug;
+
+use super::{
+    JoinLoop, MAX_CONCURRENT_JOINS, dial::Joining, is_advertised, source_task::Answer,
+    turns::next_turn,
 };
+use crate::member_lookup::{find, member_ids};
 
-use super::{JoinLoop, LOOK_INTERVAL, MAX_CONCURRENT_JOINS, is_advertised, source_task::Answer};
-use crate::{addresses::OwnAddresses, member_lookup::find};
+/// What a node keeps from one look to the next.
+pub(super) struct Looks {
+    /// What each address to join stands for.
+    resolved: BTreeMap<Addr, Vec<Addr>>,
+    /// When the names and the sources are asked again, even if no seed is missing.
+    next_refresh: Instant,
+    turns: u32,
+    /// The dials that are under way. A silent address must not delay the next look.
+    joining: Joining,
+    dialling: BTreeSet<Addr>,
+}
 
-impl JoinLoop {
-    /// Now and then dials one of the addresses to join or of the sources, unless a live member is there. So
-    /// a restarted node that has no address to join itself is found, and a new one behind the same name.
-    /// When a source has found new addresses, it dials several at once. Returns only if the runtime ends.
-    pub(super) async fn look_for_others(&mut self, addrs: &[Addr]) {
-        let mut ticks = interval(LOOK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.tick().await;
-        let mut found = BTreeMap::new();
-        loop {
-            let has_gained = tokio::select! {
-                biased;
-                _ = ticks.tick() => false,
-                () = self.gains.next() => true,
-            };
-            let is_live = |member: &&MemberInfo| member.standing.is_live();
-            let live = self.gossip.read_members(|all| all.iter().filter(is_live).count()) + 1;
-            if !self.rng.random_bool((LOOKERS / live as f64).min(1.0)) {
-                continue;
-            }
-            if !has_gained {
-                self.discovery.ask_stale();
-                // A name may resolve to another node now.
-                self.refresh(addrs, &mut found).await;
-            }
-            let members = self.gossip.members();
-            let mut candidates =
-                self.unknown(found.values().flatten().cloned().collect(), &members);
-            candidates.shuffle(&mut self.rng);
-            candidates.truncate(if has_gained { MAX_CONCURRENT_JOINS } else { 1 });
-            let mut joining = JoinSet::new();
-            candidates.into_iter().for_each(|addr| self.start_join(addr, &mut joining));
-            while let Some(Ok((addr, joined))) = joining.join_next().await {
-                self.record(&addr, joined);
-            }
-            self.status.log_failures(&self.gossip.members());
+impl Looks {
+    pub(super) fn new() -> Self {
+        Self {
+            resolved: BTreeMap::new(),
+            next_refresh: Instant::now() + REFRESH_INTERVAL,
+            turns: 0,
+            joining: Joining::new(),
+            dialling: BTreeSet::new(),
         }
     }
 
-    /// Returns those of `addrs` and of the sources that may lead to a node that is no live member.
-    fn unknown(&mut self, mut addrs: Vec<Addr>, members: &[MemberInfo]) -> Vec<Addr> {
+    /// Ends the dials, since a round makes them all.
+    pub(super) fn stop_dialling(&mut self) {
+        self.joining = Joining::new();
+        self.dialling.clear();
+    }
+}
+
+impl JoinLoop {
+    /// Dials the addresses to join and those of the sources at which no live member is, in each turn of this node. So
+    /// a restarted node that has no address to join itself is found, and a new one behind the same name.
+    /// Returns when a source has found new addresses. Cancel-safe.
+    ///
+    /// `has_rounds` says that the node is alone and repeats its rounds, which ask the sources with a back-off.
+    pub(super) async fn look_until_gain(&mut self, addrs: &[Addr], has_rounds: bool) {
+        loop {
+            tokio::select! {
+                biased;
+                // An error is a panic, or the end of the runtime.
+                Some(Ok((addr, joined))) = self.looks.joining.join_next() => {
+                    self.looks.dialling.remove(&addr);
+                    self.record(&addr, joined);
+                    self.status.log_failures(&self.gossip.members());
+                }
+                () = next_turn(&self.endpoint, &self.gossip) => self.take_turn(addrs, has_rounds).await,
+                () = self.gains.next() => return,
+            }
+        }
+    }
+
+    /// Looks for others, and dials several addresses at once when a source has found new ones. Never returns.
+    pub(super) async fn look_for_others(&mut self, addrs: &[Addr]) {
+        loop {
+            self.look_until_gain(addrs, false).await;
+            let live = member_ids(&self.gossip, |member| member.status().is_live()).len() + 1;
+            if self.rng.random_bool((LOOKERS / live as f64).min(1.0)) {
+                let members = self.gossip.members();
+                self.dial_some(self.unknown_of_sources(true, &members), MAX_CONCURRENT_JOINS);
+            }
+        }
+    }
+
+    async fn take_turn(&mut self, addrs: &[Addr], has_rounds: bool) {
+        self.looks.turns = self.looks.turns.wrapping_add(1);
+        // Nodes that have never joined cannot share turns, and there may be many of them.
+        let is_skipped =
+            !*self.ready_sender.borrow() && !self.looks.turns.is_multiple_of(UNJOINED_TURNS);
+        // A refusal costs both sides a handshake, so only the rounds repeat it, with their back-off.
+        if is_skipped || (has_rounds && self.status.was_refused()) {
+            return;
+        }
+        let is_due = Instant::now() >= self.looks.next_refresh;
+        if is_due {
+            self.looks.next_refresh = Instant::now() + REFRESH_INTERVAL;
+        }
+        let is_thorough = is_due && !has_rounds;
+        if is_thorough {
+            self.discovery.ask_stale();
+        }
+        let is_unresolved = addrs.iter().any(|addr| !self.looks.resolved.contains_key(addr));
+        // A name may resolve to another node now.
+        if is_thorough || is_unresolved || !self.missing_seeds(&self.gossip.members()).is_empty() {
+            self.refresh(addrs).await;
+        }
+        let members = self.gossip.members();
+        self.dial_some(self.missing_seeds(&members), MAX_SEEDS);
+        self.dial_some(self.unknown_of_sources(is_thorough, &members), 1);
+        if is_due {
+            self.forget_unlisted();
+        }
+    }
+
+    /// Starts to dial up to `count` random ones of these addresses.
+    fn dial_some(&mut self, mut addrs: Vec<Addr>, count: usize) {
+        addrs.retain(|addr| !self.looks.dialling.contains(addr));
+        addrs.shuffle(&mut self.rng);
+        for addr in addrs.into_iter().take(count) {
+            if self.looks.dialling.len() < MAX_CONCURRENT_JOINS
+                && self.looks.dialling.insert(addr.clone())
+            {
+                debug!(%addr, "no live member is known at this address; dialling it");
+                let attempt = self.attempt(addr);
+                self.looks.joining.spawn(attempt);
+            }
+        }
+    }
+
+    /// Returns the addresses to join that may lead to a node that is no live member.
+    fn missing_seeds(&self, members: &[MemberInfo]) -> Vec<Addr> {
+        self.unknown(self.looks.resolved.values().flatten().cloned().collect(), members)
+    }
+
+    /// Returns the addresses of the sources that may lead to a node that is no live member.
+    fn unknown_of_sources(&self, has_remembered: bool, members: &[MemberInfo]) -> Vec<Addr> {
         let answers = self.discovery.answers();
-        addrs.extend(answers.iter().flat_map(|answer| self.addrs_of(answer, members)));
-        addrs.sort_unstable();
-        addrs.dedup();
-        self.last_reached.retain(|addr, _| addrs.binary_search(addr).is_ok());
-        let own_addresses = self.own_addrs.read();
-        addrs.retain(|addr| self.may_lead_elsewhere(addr, members, &own_addresses));
+        let answers = answers.iter().filter(|answer| has_remembered || !answer.is_remembered);
+        self.unknown(answers.flat_map(|answer| self.addrs_of(answer, members)).collect(), members)
+    }
+
+    fn unknown(&self, mut addrs: Vec<Addr>, members: &[MemberInfo]) -> Vec<Addr> {
+        addrs.retain(|addr| self.may_lead_elsewhere(addr, members));
+        if !addrs.is_empty() {
+            let own_addresses = self.own_addrs.read();
+            addrs.retain(|addr| !own_addresses.contains(addr));
+        }
         addrs
+    }
+
+    /// Forgets which nodes were reached at addresses that no name and no source lists any more.
+    fn forget_unlisted(&mut self) {
+        let answers = self.discovery.answers();
+        let of_sources = answers.iter().flat_map(|it| it.candidates.iter()).map(|it| &it.addr);
+        let listed: BTreeSet<_> =
+            self.looks.resolved.values().flatten().chain(of_sources).collect();
+        self.last_reached.retain(|addr, _| listed.contains(addr));
     }
 
     /// Returns the addresses of an answer, without those that it has for this node and for live members.
@@ -77,7 +169,8 @@ impl JoinLoop {
 
     /// Updates what each address stands for. A name keeps its last result while its look-up is slow or
     /// fails.
-    async fn refresh(&mut self, addrs: &[Addr], found: &mut BTreeMap<Addr, Vec<Addr>>) {
+    async fn refresh(&mut self, addrs: &[Addr]) {
+        let found = &mut self.looks.resolved;
         for addr in addrs.iter().filter(|addr| !self.lookups.start(addr)) {
             found.insert(addr.clone(), vec![addr.clone()]);
         }
@@ -90,24 +183,21 @@ impl JoinLoop {
     }
 
     /// Whether `addr` may lead to a node that is no live member.
-    fn may_lead_elsewhere(
-        &self,
-        addr: &Addr,
-        members: &[MemberInfo],
-        own_addresses: &OwnAddresses,
-    ) -> bool {
+    fn may_lead_elsewhere(&self, addr: &Addr, members: &[MemberInfo]) -> bool {
         let is_live = |node: &NodeId| {
             *node == self.endpoint.node()
                 || members.iter().any(|member| member.node == *node && member.standing.is_live())
         };
-        let is_known =
-            self.last_reached.get(addr).is_some_and(is_live) || is_advertised(addr, members);
-        !is_known && !own_addresses.contains(addr)
+        !self.last_reached.get(addr).is_some_and(is_live) && !is_advertised(addr, members)
     }
 }
 
-/// How many nodes of the cluster dial an address in each interval, on average. So an address where no node
-/// answers costs a large cluster no more than a small one, and neither do the sources.
-pub(super) const LOOKERS: f64 = 8.0;
+/// How many nodes of the cluster dial the new addresses of a source, on average.
+const LOOKERS: f64 = 8.0;
+/// The missing seeds that are dialled in one turn. One that is gone for good must not hide one that has restarted.
+const MAX_SEEDS: usize = 3;
+/// A node that has never joined looks in one of so many turns, which is every 2 s.
+const UNJOINED_TURNS: u32 = 4;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a look waits for look-ups. Slower ones count for the next time.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);

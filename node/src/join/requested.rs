@@ -4,17 +4,15 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use rand::{rngs::StdRng, seq::IndexedRandom};
+use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Gossip, JoinError, MemberInfo, MemberStatus};
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::sync::watch;
 use tracing::debug;
 
-use super::{LOOK_INTERVAL, look::LOOKERS};
-use crate::member_lookup::{find, member_ids};
+use super::turns::next_turn;
+use crate::member_lookup::find;
 
 /// Each address with the member that was last reached there, the oldest first.
 #[derive(Default)]
@@ -38,11 +36,16 @@ impl RequestedJoins {
         Ok(node)
     }
 
-    /// Now and then dials an address whose member is gone. Cancel-safe.
-    pub(super) async fn repeat(self: Arc<Self>, gossip: Arc<Gossip>, mut rng: StdRng) {
+    /// Dials an address whose member is gone, in each turn of this node. Cancel-safe.
+    pub(super) async fn repeat(
+        self: Arc<Self>,
+        endpoint: Arc<Endpoint>,
+        gossip: Arc<Gossip>,
+        mut rng: StdRng,
+    ) {
         drop(self.0.subscribe().wait_for(|joins| !joins.is_empty()).await);
         loop {
-            sleep_until(Instant::now() + LOOK_INTERVAL).await;
+            next_turn(&endpoint, &gossip).await;
             let gone: Vec<_> = self
                 .0
                 .borrow()
@@ -50,9 +53,7 @@ impl RequestedJoins {
                 .filter(|(_, node)| is_sought(&gossip, *node))
                 .cloned()
                 .collect();
-            let Some((addr, _)) = gone.choose(&mut rng) else { continue };
-            let live = member_ids(&gossip, |member| member.status().is_live()).len() + 1;
-            if rng.random_bool((LOOKERS / live as f64).min(1.0)) {
+            if let Some((addr, _)) = gone.choose(&mut rng) {
                 // The failure of the member was reported already.
                 let joined = self.join(&gossip, addr).await;
                 debug!(%addr, ?joined, "dialled an address that was joined before");

@@ -135,7 +135,7 @@ impl JoinLoop {
         while round.joining.len() < MAX_CONCURRENT_JOINS
             && let Some(addr) = round.order.next(&mut is_known)
         {
-            self.start_join(addr, &mut round.joining);
+            round.joining.spawn(self.attempt(addr));
         }
     }
 

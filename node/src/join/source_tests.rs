@@ -225,7 +225,7 @@ async fn a_cluster_restarts_without_its_seed() {
     nodes.push(start("again-c").await);
     assert!(holds_within(1, || has_problem(&nodes[0], "the file may be deleted")).await);
     nodes.push(start("again-a").await);
-    assert!(holds_within(1, || nodes[1].operator().is_ready()).await);
+    assert!(holds_within(5, || nodes[1].operator().is_ready()).await);
     nodes.push(start("again-b").await);
     let is_whole =
         |node: &Node| node.operator().is_ready() && node.gossip().live_members().len() == 2;

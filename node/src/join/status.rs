@@ -12,7 +12,7 @@ use rumormill_primitives::{
     LogLimiter,
     sync::{Mutex, MutexGuard},
 };
-use rumormill_transport_api::{Addr, NodeId};
+use rumormill_transport_api::{Addr, NodeId, hide_passwords};
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 
@@ -79,6 +79,17 @@ impl JoinStatus {
         let mut attempts: Vec<_> = self.attempts().by_address.iter().map(report).collect();
         attempts.sort_by_key(|attempt| std::cmp::Reverse(attempt.at));
         attempts
+    }
+
+    /// Describes the latest attempt that has failed, at an address that does not lead to this node.
+    pub(super) fn last_failure(&self) -> Option<String> {
+        let attempts = self.attempts();
+        let others = attempts.by_address.iter().filter(|(_, attempt)| !attempt.leads_to_itself);
+        let failures =
+            others.filter_map(|(addr, it)| Some((it.at, addr, it.outcome.as_ref().err()?)));
+        let (_, addr, reason) = failures.max_by_key(|(at, ..)| *at)?;
+        let reason = reason.observed(addr);
+        Some(format!("it cannot join {}: {}", addr.redacted(), hide_passwords(&reason)))
     }
 
     /// Whether the last dial of `address` got no reply from a node.

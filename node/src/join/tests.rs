@@ -53,6 +53,8 @@ fn join_loop(
     let (ready_sender, is_ready) = watch::channel(false);
     let join_loop = JoinLoop {
         rng: rand::make_rng(),
+        looks: Looks::new(),
+        search: node.search.clone(),
         endpoint: node.endpoint.clone(),
         gossip: node.gossip.clone(),
         lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
 use super::NodeCore;
+use crate::join::SEARCH_TIMEOUT;
 
 /// The times of a leave.
 #[derive(Clone, Copy)]
@@ -76,18 +77,35 @@ impl NodeCore {
     pub async fn depart(&self, schedule: Schedule) -> Departure {
         let Self { gossip, state, .. } = self;
         state.refuse_changes();
+        if self.has_joined() && self.unheard() != (0, 0, 0) {
+            self.wait_to_be_found(schedule).await;
+        }
         // A stuck handler has used up the time to drain, and must not cost these changes.
         let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
         let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
         let leave = gossip.leave(schedule.remaining()).await;
         let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
-        let unheard = if is_confirmed || self.is_whole_cluster() {
-            (0, 0, 0)
-        } else {
-            let changes = gossip.unheard_changes().load(Relaxed);
-            (gossip.unheard_topic_messages(), gossip.unheard_rumors(), changes)
-        };
+        let unheard =
+            if is_confirmed || self.is_whole_cluster() { (0, 0, 0) } else { self.unheard() };
         Departure { leave, is_flushed, unheard }
+    }
+
+    /// Waits while the node is alone and looking for its cluster. A seed that has just restarted owes its messages to
+    /// members that are about to find it.
+    async fn wait_to_be_found(&self, schedule: Schedule) {
+        let limit = SEARCH_TIMEOUT.min(schedule.remaining() * 9 / 10);
+        tokio::select! {
+            biased;
+            () = self.search.ended() => (),
+            _ = self.gossip.wait_for(|all| all.iter().any(|it| it.status().is_live())) => (),
+            () = sleep_until(Instant::now() + limit) => debug!("the node leaves without having found its cluster"),
+        }
+    }
+
+    /// Counts the topic messages, the rumors and the changes of shared values that no member has got.
+    fn unheard(&self) -> (u64, u64, u64) {
+        let changes = self.gossip.unheard_changes().load(Relaxed);
+        (self.gossip.unheard_topic_messages(), self.gossip.unheard_rumors(), changes)
     }
 
     /// Sends the queued messages, and closes all conns.
@@ -103,7 +121,7 @@ impl NodeCore {
     /// Whether the node misses no member: it had none to join, or the last one has left. Its own subscribers are
     /// then the only ones to which it owes its messages.
     fn is_whole_cluster(&self) -> bool {
-        let Self { gossip, is_ready, join_status, .. } = self;
+        let Self { gossip, search, join_status, .. } = self;
         let members = gossip.members();
         let departures = members.iter().map(|member| {
             (gossip.status_since(member.node), member.status() != MemberStatus::Left)
@@ -113,7 +131,7 @@ impl NodeCore {
             Some((_, has_failed)) => has_failed || join_status.is_cut_off(),
             None => join_status.misses_cluster(&members),
         };
-        *is_ready.borrow()
+        search.has_cluster()
             && gossip.exclusion().is_none()
             && !misses_members
             && !members.iter().any(|member| member.status().is_live())

@@ -170,11 +170,6 @@ impl Starting {
         routes::serve(&endpoint, &gossip, &protocols);
         let (join_addrs, join_addrs_receiver) = watch::channel(settings.join.clone());
         let (ready_sender, is_ready, became_ready) = ready_channel();
-        let layers = (&endpoint, &*gossip, &protocols);
-        let state = state::start::<E>(layers, is_ready.clone(), settings, (options.state, seed))?;
-        let layers = (&endpoint, &gossip, &protocols);
-        let (clients, serving_clients) =
-            Directory::start(layers, &state, is_ready.clone(), settings.endpoint.max_conns);
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
@@ -182,8 +177,21 @@ impl Starting {
         };
         let layers = (&endpoint, &gossip, &registry);
         let channels = (join_addrs_receiver, ready_sender);
-        let join_loop =
-            JoinLoop::new(layers, own_addrs, channels, settings, (options.sources, seed));
+        let join_loop = JoinLoop::new(
+            layers,
+            &protocols,
+            own_addrs,
+            channels,
+            settings,
+            (options.sources, seed),
+        );
+        let search = join_loop.search.clone();
+        let layers = (&endpoint, &*gossip, &protocols);
+        let state = state::start::<E>(layers, search.watch(), settings, (options.state, seed))?;
+        let layers = (&endpoint, &gossip, &protocols);
+        let max_conns = settings.endpoint.max_conns;
+        let (clients, serving_clients) =
+            Directory::start(layers, &state, is_ready.clone(), search.clone(), max_conns);
         let status = &join_loop.status;
         let core = NodeCore {
             exclusion: ExclusionCheck::new(&endpoint, &gossip, &protocols, &admitter, status),
@@ -207,6 +215,8 @@ impl Starting {
             requested_joins: join_loop.requested.clone(),
             discovery: join_loop.discovery.clone(),
             join_task: tokio::spawn(boxed(join_loop.run())).abort_handle(),
+            search_task: tokio::spawn(boxed(search.clone().run())).abort_handle(),
+            search,
             tasks: Mutex::default(),
             expiry,
             state_lock: Mutex::new(state_lock),
@@ -304,7 +314,7 @@ fn warn_of_internal_ipv4(settings: &Settings, bound: &[Addr], interfaces: &[Inte
     }
 }
 
-/// Returns the join loop's sender, a receiver for the state, and what wakes the callers of `ready`.
+/// Returns the join loop's sender, a receiver for those that only read it, and what wakes the callers of `ready`.
 ///
 /// tokio wakes the receivers of one channel in a random order, which no seed repeats. So each of these
 /// channels has one task that waits for it.

@@ -31,13 +31,13 @@ impl NodeCore {
 /// Starts the state of a node that has not joined yet, so that no member sees it without its tags.
 pub(super) fn start<E: From<ServeError> + From<StateError>>(
     layers: (&Arc<Endpoint>, &Gossip, &Protocols),
-    has_joined: watch::Receiver<bool>,
+    has_cluster: watch::Receiver<bool>,
     settings: &Settings,
     (first, seed): (Edit, Option<u64>),
 ) -> Result<ClusterState, E> {
     let timeout = (settings.gossip.probe_timeout * 4).max(MIN_REPLY_TIMEOUT);
     let limits = (settings.state.max_size, settings.state.max_total);
-    let state = ClusterState::start(layers, has_joined, timeout, limits, seed)?;
+    let state = ClusterState::start(layers, has_cluster, timeout, limits, seed)?;
     state.update(|edit| {
         *edit = first;
         if settings.node.health_ttl.is_some() {

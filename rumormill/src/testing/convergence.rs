@@ -16,7 +16,13 @@ impl<'a> Convergence<'a> {
 
     /// Describes the first difference, if there is one.
     pub(super) fn difference(&self) -> Option<String> {
-        self.other_members().or_else(|| self.other_summary())
+        self.other_members().or_else(|| self.other_summary()).or_else(|| self.looking())
+    }
+
+    fn looking(&self) -> Option<String> {
+        self.0.iter().find_map(|(name, node, _)| {
+            Some(format!("{name}: {}", node.protocols().why_not_joined()?))
+        })
     }
 
     fn other_members(&self) -> Option<String> {

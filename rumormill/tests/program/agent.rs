@@ -1,5 +1,6 @@
 //! The program as an agent for scripts and for services in other languages.
 
+mod first_node;
 mod handle;
 mod nginx;
 mod python;

@@ -165,6 +165,17 @@ impl<T: Merge> Holder<T> {
         }
     }
 
+    /// Waits until the first sync has any result, or the node has looked for its cluster for too long.
+    pub(super) async fn try_synced(&self) -> Result<(), SharedError> {
+        if let Ok(result) = timeout(JOIN_TIMEOUT, self.synced(|_| true)).await {
+            return result;
+        }
+        match self.driver.protocols.why_not_joined() {
+            Some(reason) => Err(SharedError::NotJoined { reason: reason.into() }),
+            None => self.synced(|_| true).await,
+        }
+    }
+
     /// Repairs the value until it is released, and then hands it over.
     async fn hold(&self) {
         tokio::select! {
@@ -348,7 +359,7 @@ fn new_source(driver: &Driver) -> u64 {
 const MAX_MESSAGE: usize = MAX_MERGED + (128 << 10);
 /// For how many timeouts of a request an offer holds without a transfer.
 const OFFER_TIMEOUTS: u32 = 5;
-/// How long a released value waits for its node to join.
+/// How long `try_synced` or a released value waits for its node to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before the first sync or a hand-over asks again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -1,13 +1,19 @@
 //! Collects the tests of a node and the reports of its members, for `ping --all`.
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
 
 use rumormill_host::{
     admin::Client,
     json::{FindingKind, Member, RouteFindings, RouteTest, Status},
 };
 use serde::Serialize;
-use tokio::task::JoinSet;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
 
 use crate::{
     Result,
@@ -42,7 +48,7 @@ pub(super) struct Surveyed {
 impl Survey {
     pub(super) async fn run(client: &Client) -> Result<Self> {
         // First, so that a node which joins in between is not listed without its members.
-        let status = client.get_as("/status").await?;
+        let status = settled_status(client).await?;
         let mut listed = members(client).await?;
         listed.sort_by(|one, other| natural_order::compare(&one.name, &other.name));
         let mut survey = Self { status, ..Self::default() };
@@ -224,6 +230,22 @@ impl Drop for Progress {
     }
 }
 
+/// Returns the status, but first waits for a node that is looking for its cluster without a fault, as a first node
+/// does after its start.
+async fn settled_status(client: &Client) -> Result<Status> {
+    let deadline = Instant::now() + SEARCH_TIMEOUT;
+    loop {
+        let status: Status = client.get_as("/status").await?;
+        let has_fault = status.join_attempts.iter().any(|attempt| attempt.reason.is_some());
+        if status.looking.is_none() || has_fault || Instant::now() >= deadline {
+            return Ok(status);
+        }
+        sleep_until(Instant::now() + STATUS_INTERVAL).await;
+    }
+}
+
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// The members that are tested or asked at a time. The admin API runs 16 such requests.
 const MAX_REQUESTS: usize = 12;
 /// The members that repeat the tests which have found a fault here.

@@ -11,7 +11,7 @@ use crate::{
     admin::response::{HttpError, json_response},
     admin_api::{
         query::Query,
-        synced_members::{SYNC_TIMEOUT, SyncedMembers, check_admitted, within},
+        synced_members::{SYNC_TIMEOUT, SyncedMembers, check_admitted, check_has_cluster, within},
     },
     json,
 };
@@ -33,8 +33,9 @@ pub(super) async fn owners(mut request: Request<'_>) -> Reply {
     let key = Key::read(&mut request.query)?;
     let node = request.node()?;
     check_admitted(&node)?;
+    check_has_cluster(&node).await?;
     let state = node.state();
-    let view = within(SYNC_TIMEOUT, SyncedMembers::of(&node).view()).await?;
+    let view = within(&node, SYNC_TIMEOUT, SyncedMembers::of(&node).view()).await?;
     let followed = state.followed_ownership(&key.name).filter(|_| key.rules.is_none());
     let (partition, owners) = match &followed {
         Some(ownership) => (ownership.partition(&key.key), ownership.owners(&key.key).to_vec()),

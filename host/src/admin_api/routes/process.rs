@@ -35,6 +35,10 @@ pub(super) fn ready(request: &Request<'_>) -> Reply {
     };
     Ok(match reason {
         None => bytes_response(StatusCode::OK, TEXT, "ready\n"),
+        Some(reason @ NotReady::Joining) => {
+            let text = format!("not ready: {reason}, and is looking for its cluster\n");
+            bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, text)
+        }
         Some(reason) => {
             bytes_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {reason}\n"))
         }

@@ -9,7 +9,7 @@ use tokio::task::spawn_blocking;
 use super::{Reply, Request};
 use crate::{
     admin::response::{HttpError, json_response},
-    admin_api::served::Reporter,
+    admin_api::{served::Reporter, synced_members::check_has_cluster},
     json,
     node::{Node, NotReady},
 };
@@ -26,6 +26,10 @@ pub(super) async fn ready(request: Request<'_>) -> Reply {
     set_drained(&node, false, "the node still drains").await?;
     if node.operator().why_not_ready() == Some(NotReady::Leaving) {
         return Err(HttpError::new(StatusCode::CONFLICT, "the node drains because it leaves"));
+    }
+    if node.core().has_joined() {
+        // A first node is about to found its cluster. The reply has the reason if it does not.
+        check_has_cluster(&node).await.unwrap_or_default();
     }
     readiness_set(&node)
 }

@@ -17,7 +17,7 @@ use crate::{
     admin_api::{
         members_json::tags_of,
         resolve::{ResolveError, find_member},
-        synced_members::SYNC_TIMEOUT,
+        synced_members::{SYNC_TIMEOUT, check_has_cluster},
     },
     json,
 };
@@ -31,8 +31,13 @@ pub(super) async fn states(mut request: Request<'_>) -> Reply {
         Some(Err(ResolveError::Myself { .. })) => Some(node.id()),
         found => found.transpose()?,
     };
-    // The states that are still missing then are null.
-    timeout(SYNC_TIMEOUT, node.synced()).await.unwrap_or_default();
+    if of.is_none() {
+        check_has_cluster(&node).await?;
+    }
+    if of != Some(node.id()) {
+        // The states that are still missing then are null.
+        timeout(SYNC_TIMEOUT, node.synced()).await.unwrap_or_default();
+    }
     let view = node.state().view().filter(|member| of.is_none_or(|id| member.id() == id));
     if view.is_empty() {
         let text = "that member is not live, and so has no state";
