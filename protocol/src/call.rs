@@ -190,7 +190,7 @@ impl<T, E> EncodedCall<T, E> {
         timer.stop(self.attempt(to, Queueing::Allowed, request, deadline).await)
     }
 
-    async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         to: NodeId,
         queueing: Queueing,

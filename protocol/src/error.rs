@@ -71,6 +71,10 @@ pub enum ErrorKind {
     /// admit this node. Nothing was sent.
     #[error("no member was ready for it in time; check the members' tags and readiness")]
     NoMember,
+    /// The handler of a shard's key has run, and the key could not be saved afterwards. The store may have the change
+    /// nevertheless, so the call counts as one that may have run.
+    #[error("the key could not be saved; read it before you repeat the call")]
+    NotSaved,
     /// The deadline passed while the request waited in this node. The handler has not run.
     #[error("the deadline passed before the request could be sent")]
     NotSent,
@@ -251,6 +255,7 @@ impl ErrorKind {
             Self::InvalidRequest => "invalid_request",
             Self::Lost => "lost",
             Self::NoMember => "no_member",
+            Self::NotSaved => "not_saved",
             Self::NotSent => "not_sent",
             Self::Panicked => "panicked",
             Self::PeerGone => "peer_gone",

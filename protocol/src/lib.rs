@@ -24,6 +24,8 @@
 mod protocol;
 mod protocols;
 
+#[cfg(feature = "typed")]
+mod attempts;
 mod call;
 mod caller;
 mod compression;
@@ -57,6 +59,9 @@ mod time_limit;
 mod unavailable;
 mod wire;
 
+#[cfg(feature = "typed")]
+#[doc(hidden)]
+pub use attempts::Attempts;
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};

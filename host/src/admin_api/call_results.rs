@@ -98,6 +98,7 @@ mod tests {
             ErrorKind::InvalidRequest,
             ErrorKind::Lost,
             ErrorKind::NoMember,
+            ErrorKind::NotSaved,
             ErrorKind::NotSent,
             ErrorKind::Panicked,
             ErrorKind::PeerGone,
