@@ -234,6 +234,8 @@ impl Cluster {
     /// Waits until each running node has found the cluster, its live members are exactly the other running nodes, and
     /// it knows the tags and the readiness that they have set. It does not wait for changes that they make meanwhile.
     ///
+    /// It also waits until the shards have settled: each partition is at its owner, unless a warning has said why not.
+    ///
     /// # Panics
     /// If that takes ten minutes of tokio's clock, as it does during a partition.
     pub async fn converged(&self) {

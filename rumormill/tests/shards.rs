@@ -3,7 +3,13 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod histories;
+mod operators;
 mod programs;
+mod queues;
+mod returns;
+mod saving;
+mod store;
+mod stored_histories;
 
 use std::{
     collections::BTreeMap,

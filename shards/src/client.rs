@@ -1,10 +1,11 @@
 //! Calls the holder of a key, and follows the key when it moves.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{fmt, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_endpoint::Retry;
 use rumormill_primitives::task::Boxed;
-use rumormill_protocol::{Call, CallError, Caller, Error, ErrorKind, Protocols};
+use rumormill_protocol::{Attempts, Call, CallError, Caller, Error, ErrorKind, Protocols};
 use rumormill_state::{Owners, Placement, Selector};
 use rumormill_transport_api::{NodeId, excerpt};
 use tokio::time::{Instant, sleep_until};
@@ -13,6 +14,8 @@ use tracing::debug;
 use crate::{
     error::ShardsError,
     holder::tag,
+    leave::serve_confirmations,
+    waits::{doubling, retry_at},
     wire::{CallHead, Status},
 };
 
@@ -24,6 +27,7 @@ pub struct ShardClient(Arc<Inner>);
 
 struct Inner {
     name: Box<str>,
+    tag: String,
     own: NodeId,
     protocols: Protocols,
     owners: Owners,
@@ -37,11 +41,7 @@ struct Inner {
 pub struct ShardCall<C> {
     client: ShardClient,
     key: Box<str>,
-    /// The head and the request, or why the request has no encoding.
-    request: Result<Vec<u8>, String>,
-    timeout: Option<Duration>,
-    metadata: Vec<(String, String)>,
-    inherited: Option<Caller>,
+    attempts: Attempts,
     call: PhantomData<fn() -> C>,
 }
 
@@ -63,34 +63,25 @@ impl ShardClient {
         placement: Placement,
         follow: impl FnOnce(Placement) -> Owners,
     ) -> Result<Self, ShardsError> {
-        let name = placement.name().into();
+        let name: Box<str> = placement.name().into();
         let selector = selector(&placement)?;
-        Ok(Self(Arc::new(Inner {
-            name,
-            own,
-            protocols,
-            owners: follow(placement.among(selector)),
-        })))
+        let owners = follow(placement.among(selector));
+        serve_confirmations(&protocols, &owners);
+        Ok(Self(Arc::new(Inner { tag: tag(&name), name, own, protocols, owners })))
     }
 
     /// Calls the handler of a key at the member that holds it.
     ///
     /// The call follows a key that has moved, and waits while it moves, within its deadline. That is safe for any
     /// request, since no handler has run. A call whose holder has failed meanwhile is repeated only if its type is
-    /// idempotent. If `load` fails, the call fails with [`Unavailable`](ErrorKind::Unavailable).
+    /// idempotent. If `load` fails, the call fails with [`Unavailable`](ErrorKind::Unavailable), and if `save`
+    /// does, with [`NotSaved`](ErrorKind::NotSaved).
     pub fn call<C: Call>(&self, key: impl AsRef<str>, request: C) -> ShardCall<C> {
         let key = key.as_ref();
-        let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
-        let request = codec.encode(&request, CallHead { is_lost: false, key }.encode());
-        ShardCall {
-            client: self.clone(),
-            key: key.into(),
-            request: request.map_err(|error| format!("the request cannot be encoded: {error}")),
-            timeout: None,
-            metadata: Vec::new(),
-            inherited: None,
-            call: PhantomData,
-        }
+        let head = CallHead { is_lost: false, key };
+        let name = protocol_name::<C>(&self.0.name);
+        let attempts = self.0.protocols.attempts(name, |bytes| head.put(bytes), &request);
+        ShardCall { client: self.clone(), key: key.into(), attempts, call: PhantomData }
     }
 
     pub(crate) fn owners(&self) -> &Owners {
@@ -100,48 +91,54 @@ impl ShardClient {
 
 impl<C: Call> ShardCall<C> {
     /// Sets how long the call may take with all its attempts; 10 s by default, and a day at most.
-    pub fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout: Some(timeout.min(MAX_TIMEOUT)), ..self }
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.attempts.set_timeout(timeout);
+        self
     }
 
     /// Adds a pair to the metadata, as [`PendingCall::metadata`](rumormill_protocol::PendingCall::metadata) does.
     pub fn metadata(mut self, key: &str, value: &str) -> Self {
-        self.metadata.push((key.into(), value.into()));
+        self.attempts.add_metadata(key, value);
         self
     }
 
     /// Makes this call on behalf of the one that a handler serves, as
     /// [`PendingCall::inherit`](rumormill_protocol::PendingCall::inherit) does.
-    pub fn inherit(self, caller: Caller) -> Self {
-        Self { inherited: Some(caller), ..self }
+    pub fn inherit(mut self, caller: Caller) -> Self {
+        self.attempts.inherit(caller);
+        self
     }
 
-    async fn run(mut self, deadline: Instant) -> Outcome<C> {
-        let client = self.client.0.clone();
-        let name = protocol_name::<C>(&client.name);
-        let own_error = |kind, reason: &str| Error::with_reason(kind, client.own, &name, reason);
-        let request = std::mem::replace(&mut self.request, Ok(Vec::new()));
-        let mut request =
-            request.map_err(|reason| own_error(ErrorKind::InvalidRequest, &reason))?;
+    async fn follow_key(&self, deadline: Instant) -> Outcome<C> {
+        let client = &*self.client.0;
+        let name = self.attempts.name();
+        let own_error = |kind, reason: &str| Error::with_reason(kind, client.own, name, reason);
         let mut last_error: Option<Error> = None;
-        let mut delay = MIN_DELAY;
+        let mut is_lost = false;
+        let mut failures = 0;
         loop {
             let owner = client.owners.current().owner(&*self.key);
-            let mut next = owner;
+            // A draining holder still has the key, or knows where it is. The new owner may have died unnoticed, and a
+            // call to it would then fail as if it had run.
+            let former = client.owners.draining_owner(&self.key, &client.tag);
+            let mut next = former.filter(|_| !is_lost).or(owner);
             let mut tried = Vec::new();
-            // A call to a failed member would wait for its dial, even after the key has got another owner.
-            while let Some(to) = next.take().filter(|to| client.owners.is_live(*to)) {
-                match self.attempt(to, &name, &request, deadline).await {
+            // A call to a failed member would wait for its dial, even after the key has got another owner. And one
+            // without the tag is about to end or has restarted, so a call to it could fail as if it had run.
+            while let Some(to) = next.take().filter(|to| client.owners.has_tag(*to, &client.tag)) {
+                let reply = self.attempts.send(to, is_lost.into(), deadline).await;
+                let error = |kind, reason: &str| Error::with_reason(kind, to, name, reason);
+                match decode::<C>(reply, &self.key, error) {
                     Ok(outcome) => return outcome,
                     Err(Miss::NotHere(hint)) => {
                         tried.push(to);
                         next = hint.filter(|hint| !tried.contains(hint) && tried.len() < MAX_HOPS);
                         // The owner has to ask the members if its hint leads back to it.
-                        request[0] |= u8::from(hint.is_some() && next.is_none());
+                        is_lost |= hint.is_some() && next.is_none();
                     }
                     Err(Miss::Gone(error)) => {
                         debug!(%error, "a member has not served a call to a key");
-                        request[0] = 1;
+                        is_lost = true;
                         // The caller has to learn if any attempt may have run.
                         last_error = last_error.filter(Error::may_have_run).or(Some(error));
                     }
@@ -150,7 +147,9 @@ impl<C: Call> ShardCall<C> {
             if client.owners.has_ended() {
                 return Err(own_error(ErrorKind::Closed, &ErrorKind::Closed.to_string()).into());
             }
-            if Instant::now() + delay >= deadline {
+            failures += 1;
+            let next_attempt = retry_at(RETRY, failures);
+            if next_attempt >= deadline {
                 let not_joined = client.protocols.why_not_joined();
                 let reason = if owner.is_some() { NO_HOLDER } else { NO_OWNER };
                 let reason = not_joined.as_deref().unwrap_or(reason);
@@ -158,29 +157,7 @@ impl<C: Call> ShardCall<C> {
                     .unwrap_or_else(|| own_error(ErrorKind::NoMember, reason))
                     .into());
             }
-            sleep_until(Instant::now() + delay).await;
-            delay = (2 * delay).min(MAX_DELAY);
-        }
-    }
-
-    async fn attempt(
-        &self,
-        to: NodeId,
-        name: &str,
-        request: &[u8],
-        deadline: Instant,
-    ) -> Result<Outcome<C>, Miss> {
-        let mut call =
-            self.client.0.protocols.call_bytes(to, name, request).compression(C::COMPRESSION);
-        if let Some(caller) = self.inherited {
-            call = call.inherit(caller);
-        }
-        for (key, value) in &self.metadata {
-            call = call.metadata(key, value);
-        }
-        match call.timeout(deadline.saturating_duration_since(Instant::now())).await {
-            Err(CallError::Other(error)) if may_repeat::<C>(&error) => Err(Miss::Gone(error)),
-            reply => decode::<C>(reply, |kind, reason| Error::with_reason(kind, to, name, reason)),
+            sleep_until(next_attempt).await;
         }
     }
 }
@@ -214,6 +191,7 @@ fn may_repeat<C: Call>(error: &Error) -> bool {
 
 fn decode<C: Call>(
     reply: Result<Bytes, CallError>,
+    key: &str,
     error: impl Fn(ErrorKind, &str) -> Error,
 ) -> Result<Outcome<C>, Miss> {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
@@ -229,6 +207,7 @@ fn decode<C: Call>(
                 .decode(&bytes)
                 .map_or_else(|why| undecodable(&why), CallError::Failed)));
         }
+        Err(CallError::Other(error)) if may_repeat::<C>(&error) => return Err(Miss::Gone(error)),
         Err(CallError::Other(error)) => return Ok(Err(error.into())),
         Err(other) => return Ok(Err(undecodable(&format_args!("{other:?}")))),
     };
@@ -238,14 +217,14 @@ fn decode<C: Call>(
     let (kind, what) = match status {
         Status::Replied => return Ok(codec.decode(body).map_err(|why| undecodable(&why))),
         Status::NotHere => return Err(Miss::NotHere(body.try_into().ok().map(NodeId))),
-        Status::LoadFailed => (ErrorKind::Unavailable, "the key cannot be loaded"),
-        Status::InvalidRequest => {
-            (ErrorKind::InvalidRequest, "the handler cannot decode the request")
-        }
-        Status::InvalidReply => (ErrorKind::InvalidReply, "the reply cannot be encoded"),
-        Status::Busy => (ErrorKind::Busy, "the key is busy"),
+        Status::LoadFailed => (ErrorKind::Unavailable, "cannot be loaded"),
+        Status::InvalidRequest => (ErrorKind::InvalidRequest, "cannot decode the request"),
+        Status::InvalidReply => (ErrorKind::InvalidReply, "cannot encode its reply"),
+        Status::Busy => (ErrorKind::Busy, "is busy"),
+        Status::NotSaved => (ErrorKind::NotSaved, "cannot be saved"),
     };
-    Ok(Err(fail(kind, what, &String::from_utf8_lossy(body))))
+    let what = format!("the key '{}' {what}", excerpt(key));
+    Ok(Err(fail(kind, &what, &String::from_utf8_lossy(body))))
 }
 
 impl<C: Call> IntoFuture for ShardCall<C> {
@@ -253,9 +232,8 @@ impl<C: Call> IntoFuture for ShardCall<C> {
     type IntoFuture = Boxed<Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let inherited = self.inherited.map(|caller| caller.time_left());
-        let timeout = self.timeout.into_iter().chain(inherited).min();
-        Box::pin(self.run(Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT)))
+        let deadline = self.attempts.deadline();
+        Box::pin(async move { self.attempts.count(pin!(self.follow_key(deadline))).await })
     }
 }
 
@@ -279,8 +257,5 @@ const NO_HOLDER: &str =
 const MAX_NAME: usize = 32;
 /// The members that a call tries in a row. Then it waits, and begins at the owner again.
 const MAX_HOPS: usize = 4;
-/// The first wait for a key that moves. It doubles up to the next one, which a call is late at most.
-const MIN_DELAY: Duration = Duration::from_millis(2);
-const MAX_DELAY: Duration = Duration::from_millis(100);
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// The waits for a key that moves. A call is late by at most the longest one.
+const RETRY: Retry = doubling(Duration::from_millis(2), Duration::from_millis(100));

@@ -1,22 +1,22 @@
-//! Starts the shards of a member, follows the owners and the members, and takes part in the leave.
+//! Starts the shards of a member, and follows the owners and the members.
 
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
+use rumormill_endpoint::Endpoint;
 use rumormill_primitives::{
     sync::{Mutex, RwLock},
     task::{Boxed, boxed},
 };
 use rumormill_protocol::Protocols;
 use rumormill_state::{
-    ClusterState, Member, MemberChange, OwnershipChange, Placement, Readiness, Removal,
+    ClusterState, MemberChange, Ownership, OwnershipChange, Placement, Readiness, Removal,
 };
-use rumormill_transport_api::NodeId;
 use tokio::{
     sync::{Notify, Semaphore, watch},
     task::JoinSet,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep_until},
 };
-use tracing::{debug, warn};
+use tracing::warn;
 
 use crate::{
     client::{ShardClient, selector},
@@ -24,90 +24,145 @@ use crate::{
     event::{Event, Stats},
     hand_over::{self, MAX_BATCHES},
     holder::{Holder, Table, tag},
-    search,
+    leave::leave,
+    receiver, search,
     shards::{Load, Shards, Value},
-    tokens::Tokens,
+    store,
+    tokens::Subject,
+    waits::{Latch, sleep_until_some},
+    wire::Version,
 };
 
 /// What a node does for its shards.
 #[doc(hidden)]
-#[non_exhaustive]
-pub struct Hosted {
-    /// It runs until the hooks of a leave have ended. The shards are closed when it is dropped.
-    pub task: Boxed<()>,
-    /// The hook of the leave, which takes the time at which it is cut off.
-    pub leave: Box<dyn FnOnce(Instant) -> Boxed<Result<(), String>> + Send>,
-    pub stats: Box<dyn Fn() -> Stats + Send + Sync>,
+pub trait Hosted: Send + Sync {
+    /// The hook of the leave, which is cut off at `deadline`.
+    fn leave(self: Arc<Self>, deadline: Instant) -> Boxed<Result<(), String>>;
+    /// Notes that members had declared this node failed.
+    fn on_dropped(&self);
+    fn stats(&self) -> Stats;
+    /// Whether no partition will move, or be made, until the members change.
+    fn is_settled(&self) -> bool;
 }
 
-struct CloseOnDrop<T>(Arc<Holder<T>>);
+/// The shards, their side for the node, and their task. They are closed when that is dropped.
+type Started<T> = (Shards<T>, Arc<dyn Hosted>, Boxed<()>);
+
+struct StopOnDrop<T>(Arc<Holder<T>>);
 
 impl<T: Value> Shards<T> {
-    /// Serves the protocols of the shards at the member `own`, and then announces them.
+    /// Serves the protocols of the shards, and then announces them.
     #[doc(hidden)]
     pub fn start(
-        own: NodeId,
+        endpoint: &Arc<Endpoint>,
         state: &ClusterState,
         protocols: &Protocols,
         placement: Placement,
         load: impl Load<T>,
-    ) -> Result<(Self, Hosted), ShardsError> {
+    ) -> Result<Started<T>, ShardsError> {
+        let own = endpoint.node();
         let name: Box<str> = placement.name().into();
         let partitions = placement.partition_count();
-        let selector = selector(&placement)?;
+        let announced = placement.clone().among(selector(&placement)?);
         let client = ShardClient::new(own, protocols.clone(), placement, |it| state.owners(it))?;
         let holder = Arc::new(Holder {
             name: name.clone(),
             own,
             partitions,
-            selector,
+            placement: announced,
+            endpoint: Arc::downgrade(endpoint),
+            runtime: endpoint.runtime().clone(),
+            clock: endpoint.clock(),
             state: state.clone(),
             protocols: protocols.clone(),
             owners: client.owners().clone(),
-            table: Mutex::new(Table {
-                tokens: Tokens::new(own, partitions),
-                keys: (0..partitions).map(|_| Default::default()).collect(),
-                last_offer: 0,
-                stats: Stats::default(),
-            }),
+            table: Mutex::new(Table::new(own, partitions)),
             load: Box::new(move |key| boxed(load.clone()(key))),
+            loads: Semaphore::new(store::MAX_LOADS),
+            begin_save: store::begin_save,
             merge: RwLock::default(),
             on_event: RwLock::default(),
+            evict_after: watch::Sender::new(None),
             changed: Notify::new(),
             lacks: Notify::new(),
+            doubts: Notify::new(),
+            inherits: Notify::new(),
             asking: Default::default(),
-            is_closed: watch::Sender::new(false),
+            awaited: Latch::new(),
+            closed: Latch::new(),
+            stopped: Latch::new(),
         });
-        for protocol in [search::protocol(&holder), hand_over::protocol(&holder)] {
+        // The newer version first, so that no sender finds only the older one.
+        let offers = [Version::WithNotes, Version::Plain].map(|it| receiver::protocol(&holder, it));
+        for protocol in [search::protocol(&holder)].into_iter().chain(offers) {
             let state = state.clone();
             let protocol = protocol.reserved().allow(move |node| state.view().get(node).is_some());
             protocols.serve(protocol).map_err(|error| ShardsError::of_serve(&error, &name))?;
         }
         state.set_tag(&tag(&name), &partitions.to_string())?;
-        let for_leave = holder.clone();
-        let for_stats = holder.clone();
-        let hosted = Hosted {
-            task: boxed(run(CloseOnDrop(holder.clone()))),
-            leave: Box::new(move |deadline| {
-                boxed(async move { leave(&for_leave, deadline).await })
-            }),
-            stats: Box::new(move || for_stats.stats()),
-        };
-        Ok((Self { holder, client }, hosted))
+        holder.clone().spawn(endpoint.pausable(boxed(stay_awake(holder.clone()))));
+        let task = boxed(run(StopOnDrop(holder.clone())));
+        Ok((Self { holder: holder.clone(), client }, holder, task))
     }
 }
 
-async fn run<T: Value>(closer: CloseOnDrop<T>) {
-    let holder = &closer.0;
-    // A task of its own, since it calls the program, which may block.
-    let mut losses = JoinSet::new();
-    losses.spawn(boxed(report_losses(holder.clone())));
-    let mut is_closed = holder.is_closed.subscribe();
+impl<T: Value> Hosted for Holder<T> {
+    fn leave(self: Arc<Self>, deadline: Instant) -> Boxed<Result<(), String>> {
+        boxed(async move { leave(&self, deadline).await })
+    }
+
+    fn on_dropped(&self) {
+        self.doubt(&mut self.table.lock(), "members had dropped it");
+    }
+
+    fn stats(&self) -> Stats {
+        let table = self.table.lock();
+        let keys = table.partitions.iter().map(|partition| partition.keys.len()).sum();
+        Stats { keys, partitions: table.tokens.count(), ..table.stats.clone() }
+    }
+
+    fn is_settled(&self) -> bool {
+        let owners = self.owners.current();
+        // The candidates do not depend on the number of partitions, and one is cheap to assign.
+        let due =
+            Ownership::of(&self.state.view(), &self.placement.clone().partitions(1), self.own);
+        if self.closed.is_set() || due.members().len() == 0 {
+            return true;
+        } else if !owners.members().eq(due.members()) {
+            return false;
+        }
+        let misplaced = hand_over::misplaced(self);
+        let Table { tokens, stuck, has_searched, .. } = &*self.table.lock();
+        misplaced.keys().all(|owner| stuck.contains(owner))
+            && tokens.held().filter(|it| !tokens.is_doubted(*it)).count() == tokens.count()
+            && (*has_searched || !owners.my_partitions().any(|it| tokens.is_absent(it)))
+    }
+}
+
+async fn run<T: Value>(stopper: StopOnDrop<T>) {
+    let holder = &stopper.0;
+    // Tasks of their own, since they call the program, which may block.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(boxed(report_losses(holder.clone())));
+    tasks.spawn(boxed(store::evict_idle(holder.clone())));
+    tasks.spawn(boxed(store::save_inherited(holder.clone())));
     tokio::select! {
         biased;
-        _ = is_closed.wait_for(|is_closed| *is_closed) => (),
-        () = follow_owners(holder) => (),
-        () = search::find_lacking(holder) => (),
+        () = holder.closed.wait() => (),
+        () = follow_owners(holder) => holder.close(),
+        () = search::run(holder, Subject::Lacking, &holder.lacks) => (),
+        () = search::run(holder, Subject::Doubted, &holder.doubts) => (),
+    }
+    // Saves go on until the node has drained.
+    pending().await
+}
+
+/// Shows that the tasks of the node run, so that a pause is noticed.
+async fn stay_awake<T>(holder: Arc<Holder<T>>) {
+    loop {
+        let now = Instant::now();
+        holder.table_at(now).awake_at = now;
+        sleep_until(now + AWAKE_INTERVAL).await;
     }
 }
 
@@ -151,116 +206,59 @@ async fn follow_owners<T: Value>(holder: &Arc<Holder<T>>) {
 
 /// Notes where the partitions probably are that this member has gained, so that it can send callers there.
 fn note_former_owners<T>(holder: &Holder<T>, change: &OwnershipChange) {
-    let tokens = &mut holder.table.lock().tokens;
+    let mut table = holder.table.lock();
+    table.has_searched = false;
     for partition in change.gained() {
         if let Some(former) = change.old.partition_owners(partition).first() {
-            tokens.set_hint(partition, *former);
+            table.tokens.set_hint(partition, *former);
         }
     }
 }
 
 /// Reports each member that ends while it announces the shards. One that has handed all over no longer does.
 async fn report_losses<T: Value>(holder: Arc<Holder<T>>) {
-    let (_, mut changes) = holder.state.watch_selected(&holder.selector);
+    let (_, mut changes) = holder.state.watch_selected(holder.placement.selector());
+    let mut last_lost = None;
     while let Some(change) = changes.next().await {
         let member = match change {
             MemberChange::Removed { member, reason: Removal::Failed | Removal::Forgotten } => {
                 member
             }
             MemberChange::Restarted { old, .. } => old,
+            // If the only two members lose each other, gossip reports neither as dropped.
+            MemberChange::Added(member)
+                if last_lost == Some((member.id(), member.epoch()))
+                    && holder.state.view().len() == 2 =>
+            {
+                holder.on_dropped();
+                continue;
+            }
             _ => continue,
         };
         if member.is_local() || member.readiness() == Some(Readiness::Starting) {
             continue;
         }
+        last_lost = Some((member.id(), member.epoch()));
+        let has_store = holder.table.lock().save.is_some();
+        let outcome = if has_store { "" } else { "are lost and " };
         warn!(
             placement = &*holder.name,
             member = %member.id(),
             name = member.name(),
-            "a member has ended without a leave, so the keys that it held are lost and will be loaded again"
+            "a member has ended without a leave, so the keys that it held {outcome}will be loaded again"
         );
         holder.table.lock().stats.losses += 1;
         holder.report(Event::Lost { member: member.id() });
     }
 }
 
-/// Waits until other members have all partitions. What is left when none can take it, or at the deadline, stays for the
-/// program.
-async fn leave<T: Value>(holder: &Holder<T>, deadline: Instant) -> Result<(), String> {
-    let deadline = deadline - HOOK_MARGIN;
-    holder.table.lock().tokens.begin_leave();
-    let is_taker = |member: &Member| {
-        !member.is_local()
-            && member.matches(&holder.selector)
-            && member.readiness() != Some(Readiness::Draining)
-    };
-    if holder.stats().keys > 0 {
-        // A successor may have started, whose tag is still on its way.
-        let successor = holder.state.wait_for(|view| view.iter().any(is_taker));
-        drop(timeout_at(deadline.min(Instant::now() + LATE_TIMEOUT), successor).await);
-    }
-    let handed_over = async {
-        loop {
-            let changed = holder.changed.notified();
-            let has_takers = holder.state.view().iter().any(is_taker);
-            let (count, held) = {
-                let tokens = &holder.table.lock().tokens;
-                (tokens.count(), tokens.held().count())
-            };
-            // Without takers, only the answers to its offers are worth waiting for.
-            if count == 0 || (!has_takers && count == held) {
-                return has_takers;
-            }
-            tokio::select! {
-                biased;
-                () = changed => (),
-                Some(_) = holder.state.wait_for(|view| view.iter().any(is_taker) != has_takers) => (),
-            }
-        }
-    };
-    let has_takers = timeout_at(deadline, handed_over).await;
-    holder.close();
-    let keys = holder.stats().keys;
-    if keys > 0 {
-        let reason = if has_takers.is_ok() {
-            "no member is left to take them"
-        } else {
-            "the time is over; see the warnings, check min_members, or raise leave.deadline"
-        };
-        return Err(format!(
-            "{keys} keys were not handed over, since {reason}. `Shards::remaining` returns them"
-        ));
-    }
-    let was_candidate =
-        holder.state.view().get(holder.own).is_some_and(|own| own.matches(&holder.selector));
-    holder.state.update(|edit| _ = edit.remove_tag(&tag(&holder.name))).unwrap_or_default();
-    if was_candidate && has_takers == Ok(true) {
-        // A caller cannot know whether a call has run whose holder is gone, and would have to fail it.
-        debug!(
-            placement = &*holder.name,
-            "all partitions are handed over, and late calls get their hints"
-        );
-        sleep_until(deadline.min(Instant::now() + LATE_TIMEOUT)).await;
-    }
-    Ok(())
-}
-
-async fn sleep_until_some(at: Option<Instant>) {
-    match at {
-        Some(at) => sleep_until(at).await,
-        None => pending().await,
-    }
-}
-
-impl<T> Drop for CloseOnDrop<T> {
+impl<T> Drop for StopOnDrop<T> {
     fn drop(&mut self) {
         self.0.close();
+        self.0.stopped.set();
     }
 }
 
 /// How long a member waits for the partitions that it has gained, before it asks for them without a call that needs them.
 const SEARCH_DELAY: Duration = Duration::from_secs(3);
-/// How long a leaving member waits for what a fault of 3 s may have held up: a successor's tag, and later calls.
-const LATE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The hook ends so much before it would be cut off, so that its report has the number of keys.
-const HOOK_MARGIN: Duration = Duration::from_millis(50);
+const AWAKE_INTERVAL: Duration = Duration::from_millis(500);

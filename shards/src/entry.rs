@@ -4,24 +4,33 @@ use std::{
     fmt,
     ops::{Deref, DerefMut},
     sync::Arc,
+    time::Duration,
 };
 
 use rumormill_protocol::Caller;
-use tokio::sync::OwnedMutexGuard;
+use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
 
 use crate::{
-    holder::{Cell, Holder, Table},
+    holder::Holder,
+    key::{Found, Lease},
+    store::{Round, Saved},
     tokens::Access,
 };
 
 /// The value of a key, to which it dereferences.
 ///
-/// Calls for the key wait until this is dropped, and so does a hand-over of its partition.
+/// Calls for the key wait until this is dropped, and so does a hand-over of its partition. The key is then
+/// [saved](crate::Shards::save) if this was borrowed mutably or removed.
 pub struct Entry<T> {
-    /// It is dropped before the lease.
-    value: OwnedMutexGuard<Option<T>>,
-    lease: Lease<T>,
-    caller: Option<Caller>,
+    value: Option<T>,
+    is_changed: bool,
+    /// It is `None` only during the drop.
+    lease: Option<Lease<T>>,
+    began: Instant,
+    /// The caller, and the name of its call.
+    call: Option<(Caller, &'static str)>,
+    /// Releases the reply, if there is a store.
+    reply: Option<oneshot::Sender<Saved>>,
 }
 
 /// The keys that a member holds, one at a time. [`Shards::visit`](crate::Shards::visit) returns it.
@@ -31,115 +40,143 @@ pub struct Visit<T> {
     partitions: Vec<u32>,
     /// The keys of the last partition that was begun, and have not been visited.
     keys: Vec<(u32, Arc<str>)>,
-}
-
-/// Keeps a partition from being frozen, and a key in it from being dropped.
-pub(crate) struct Lease<T> {
-    holder: Arc<Holder<T>>,
-    partition: u32,
-    key: Arc<str>,
-    /// It is `None` only during the drop.
-    cell: Option<Cell<T>>,
+    /// The keys that were in use when their time came.
+    busy: Vec<(u32, Arc<str>)>,
+    has_missed: bool,
 }
 
 impl<T> Entry<T> {
-    /// Returns `None` if the key has no value.
+    /// Takes the value of a lease that has entered. If there is a store, also returns the result of the save for which
+    /// a reply has to wait.
     pub(crate) fn new(
-        value: OwnedMutexGuard<Option<T>>,
         lease: Lease<T>,
-        caller: Option<Caller>,
-    ) -> Option<Self> {
-        let entry = Self { value, lease, caller };
-        entry.value.is_some().then_some(entry)
+        has_store: bool,
+        call: Option<(Caller, &'static str)>,
+        began: Instant,
+    ) -> (Self, Option<oneshot::Receiver<Saved>>) {
+        let value = lease.cell.state.lock().lend();
+        let (reply, saved) = has_store.then(oneshot::channel).unzip();
+        (Self { value, is_changed: false, lease: Some(lease), began, call, reply }, saved)
     }
 
     /// The key.
     pub fn key(&self) -> &str {
-        &self.lease.key
+        &self.lease.as_ref().expect(HAS_LEASE).cell.key
     }
 
     /// The call for which a handler has got this; `None` in a [`Visit`].
     pub fn caller(&self) -> Option<Caller> {
-        self.caller
+        self.call.map(|(caller, _)| caller)
     }
 
-    /// Removes the key, and returns its value. The next call for it loads it again.
+    /// Removes the key, and returns its value. [`save`](crate::Shards::save) gets `None`, and the next call for the
+    /// key loads it again.
     pub fn remove(mut self) -> T {
+        self.is_changed = true;
         self.value.take().expect(HAS_VALUE)
+    }
+}
+
+impl<T> Drop for Entry<T> {
+    fn drop(&mut self) {
+        let lease = self.lease.take().expect(HAS_LEASE);
+        let Lease { holder, partition, cell, .. } = &lease;
+        let is_removed = self.value.is_none();
+        if is_removed && self.reply.is_none() {
+            let history = &mut holder.table.lock().partitions[*partition as usize].history;
+            history.on_removed(&cell.key, holder.partitions);
+        }
+        let mut state = cell.state.lock();
+        state.put_back(self.value.take());
+        state.is_changed |= self.is_changed;
+        let now = Instant::now();
+        let time = now - self.began;
+        if let Some((caller, name)) = self.call {
+            state.used_at = now;
+            if state.users > 1 {
+                state.queue.on_handled(name, time, caller.time_left());
+            }
+        }
+        let Some(reply) = self.reply.take() else { return };
+        let is_first = state.round.is_none();
+        // A reader in an open round has seen its changes, so its reply waits, too.
+        if is_first && !self.is_changed {
+            return reply.send(Ok(())).unwrap_or_default();
+        }
+        let due = now + self.caller().map_or(Duration::ZERO, |caller| caller.time_left() / 4);
+        let round = state.round.get_or_insert_with(|| Box::new(Round { due, replies: Vec::new() }));
+        round.due = round.due.min(due);
+        round.replies.push(reply);
+        // After a removal, the next call would load the old row. And one more handler like this may make the round late.
+        let is_urgent = is_removed || now + time >= round.due;
+        drop(state);
+        let begin_save = holder.begin_save;
+        if is_urgent {
+            begin_save(lease);
+        } else if is_first {
+            let queued = Lease::entered(holder, &mut holder.table.lock(), *partition, &cell.key);
+            begin_save(queued);
+        }
     }
 }
 
 impl<T> Visit<T> {
     pub(crate) fn new(holder: Arc<Holder<T>>) -> Self {
-        let partitions = holder.table.lock().tokens.held().collect();
-        Self { holder, partitions, keys: Vec::new() }
+        let table = holder.table.lock();
+        let partitions = Vec::from_iter(table.tokens.held());
+        let has_missed = partitions.len() < table.tokens.count();
+        drop(table);
+        Self { holder, partitions, keys: Vec::new(), busy: Vec::new(), has_missed }
     }
 
-    /// Waits for the next key. Keys that move or arrive during the visit may be left out. Cancel-safe, except that one
-    /// key may be left out.
+    /// Waits for the next key. Idle keys come first, and those that were in use follow. Keys that arrive or are loaded
+    /// during the visit may be left out. Cancel-safe.
     pub async fn next(&mut self) -> Option<Entry<T>> {
         loop {
-            let Some((partition, key)) = self.keys.pop() else {
-                let partition = self.partitions.pop()?;
+            consume_budget().await;
+            let lease = if let Some((partition, key)) = self.keys.pop() {
+                let lease = Lease::take(&self.holder, partition, &key);
+                if lease.as_ref().is_some_and(|lease| !lease.has_turn) {
+                    self.busy.push((partition, key));
+                    continue;
+                }
+                lease
+            } else if let Some(partition) = self.partitions.pop() {
                 let table = self.holder.table.lock();
-                let keys = table.keys[partition as usize].keys();
-                self.keys.extend(keys.map(|key| (partition, key.clone())));
+                self.has_missed |= table.tokens.access(partition) != Access::Granted;
+                let cells = table.partitions[partition as usize].keys.values();
+                let loaded = cells.filter(|cell| cell.state.lock().has_value());
+                self.keys.extend(loaded.map(|cell| (partition, cell.key.clone())));
                 continue;
+            } else if let Some((partition, key)) = self.busy.last() {
+                let mut lease = Lease::take(&self.holder, *partition, key);
+                if let Some(lease) = &mut lease {
+                    lease.turn().await;
+                }
+                self.busy.pop();
+                lease
+            } else {
+                self.has_missed |= self.holder.closed.is_set();
+                return None;
             };
-            if let Ok(lease) = Lease::take(&self.holder, partition, &key)
-                && let Some(entry) = Entry::new(lease.lock().await, lease, None)
-            {
-                return Some(entry);
-            }
-        }
-    }
-}
-
-impl<T> Lease<T> {
-    /// Enters a partition, or says why this member cannot.
-    pub(crate) fn take(holder: &Arc<Holder<T>>, partition: u32, key: &str) -> Result<Self, Access> {
-        let mut table = holder.table.lock();
-        match table.tokens.enter(partition) {
-            Access::Granted => Ok(Self::of_entered(holder, &mut table, partition, key)),
-            refusal => Err(refusal),
+            let now = Instant::now();
+            let (has_store, lease) = match lease.map(|mut lease| (lease.enter(now), lease)) {
+                Some((Found::Value { has_store }, lease)) => (has_store, lease),
+                Some((Found::Inherited, lease)) => (true, lease),
+                Some((Found::Nothing, _)) => continue,
+                Some((Found::Moved, _)) | None => {
+                    self.has_missed = true;
+                    continue;
+                }
+            };
+            return Some(Entry::new(lease, has_store, None, now).0);
         }
     }
 
-    /// Returns the lease for a partition that has just been entered.
-    pub(crate) fn of_entered(
-        holder: &Arc<Holder<T>>,
-        table: &mut Table<T>,
-        partition: u32,
-        key: &str,
-    ) -> Self {
-        let keys = &mut table.keys[partition as usize];
-        let (key, cell) = match keys.get_key_value(key) {
-            Some((key, cell)) => (key.clone(), cell.clone()),
-            None => {
-                let key = Arc::<str>::from(key);
-                (key.clone(), keys.entry(key).or_default().clone())
-            }
-        };
-        Self { holder: holder.clone(), partition, key, cell: Some(cell) }
-    }
-
-    /// Waits until the earlier users of the key have ended. The guard has to be dropped before the lease.
-    pub(crate) fn lock(&self) -> impl Future<Output = OwnedMutexGuard<Option<T>>> + use<T> {
-        self.cell.clone().expect("invariant: it is not being dropped").lock_owned()
-    }
-}
-
-impl<T> Drop for Lease<T> {
-    fn drop(&mut self) {
-        let mut table = self.holder.table.lock();
-        // Users take and drop their references under this lock, so the last one sees only that of the table beside its own.
-        let cell = self.cell.take().filter(|cell| Arc::strong_count(cell) == 2);
-        if cell.is_some_and(|cell| cell.try_lock().is_ok_and(|value| value.is_none())) {
-            table.keys[self.partition as usize].remove(&self.key);
-        }
-        if table.tokens.exit(self.partition) {
-            self.holder.changed.notify_waiters();
-        }
+    /// Whether [`next`](Self::next) has returned each key that this member held when the visit began. That is not so
+    /// before its end, if partitions were moving, or if the node has closed its shards.
+    pub fn is_complete(&self) -> bool {
+        !self.has_missed && self.partitions.len() + self.keys.len() + self.busy.len() == 0
     }
 }
 
@@ -153,6 +190,7 @@ impl<T> Deref for Entry<T> {
 
 impl<T> DerefMut for Entry<T> {
     fn deref_mut(&mut self) -> &mut T {
+        self.is_changed = true;
         self.value.as_mut().expect(HAS_VALUE)
     }
 }
@@ -170,3 +208,4 @@ impl<T> fmt::Debug for Visit<T> {
 }
 
 const HAS_VALUE: &str = "invariant: an entry has a value until it is removed";
+const HAS_LEASE: &str = "invariant: an entry has a lease until it is dropped";

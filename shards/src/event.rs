@@ -7,11 +7,13 @@ use rumormill_transport_api::NodeId;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<T> {
-    /// Two members have held a key, as after a split, and the shards have no [`merge`](crate::Shards::merge).
+    /// A value that has lost to another one: two members have held the key, as after a split, and no
+    /// [`merge`](crate::Shards::merge) has combined the copies. With [`save`](crate::Shards::save), this happens only
+    /// to values that come from a holder without it.
     Duplicate {
-        /// The key, which keeps the value that this member has.
+        /// The key, which keeps its other value or stays removed.
         key: String,
-        /// The value of the other member.
+        /// The value that is dropped.
         value: T,
     },
     /// A member has failed or restarted without a leave. The keys that it held or had been offered are loaded again
@@ -40,4 +42,10 @@ pub struct Stats {
     pub losses: u64,
     /// The keys of which it has received a second copy.
     pub duplicates: u64,
+    /// The saves that have succeeded.
+    pub saves: u64,
+    /// The saves that have failed, panicked or timed out.
+    pub failed_saves: u64,
+    /// The idle keys that it has dropped.
+    pub evictions: u64,
 }

@@ -1,24 +1,38 @@
 //! What the handlers and the tasks of one member's shards share: the tokens and the keys.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
+    mem::take,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, Weak},
+    time::Duration,
 };
 
+use bytes::Bytes;
+use rumormill_endpoint::{Clock, Endpoint};
 use rumormill_primitives::{
-    sync::{Mutex, RwLock},
-    task::Boxed,
+    LogLimiter,
+    sync::{Mutex, MutexGuard, RwLock},
+    task::{BoxFuture, Boxed},
 };
 use rumormill_protocol::Protocols;
-use rumormill_state::{ClusterState, Member, Owners, Selector};
+use rumormill_state::{ClusterState, Member, Owners, Placement};
 use rumormill_transport_api::NodeId;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, Semaphore, watch},
+    task::JoinHandle,
+    time::Instant,
+};
+use tracing::debug;
 
 use crate::{
     event::{Event, Stats},
+    history::History,
+    key::{Cell, Lease},
     tokens::Tokens,
+    waits::Latch,
 };
 
 /// The shards of one placement at one member.
@@ -26,45 +40,76 @@ pub(crate) struct Holder<T> {
     pub(crate) name: Box<str>,
     pub(crate) own: NodeId,
     pub(crate) partitions: u32,
-    /// Matches the members that announce the placement, and that its own selector matches.
-    pub(crate) selector: Selector,
+    /// Its selector matches only members that announce the shards.
+    pub(crate) placement: Placement,
+    pub(crate) endpoint: Weak<Endpoint>,
+    pub(crate) runtime: Handle,
+    pub(crate) clock: Clock,
     pub(crate) state: ClusterState,
     pub(crate) protocols: Protocols,
     pub(crate) owners: Owners,
     pub(crate) table: Mutex<Table<T>>,
     pub(crate) load: Box<dyn Fn(String) -> Boxed<Result<T, BoxError>> + Send + Sync>,
+    pub(crate) loads: Semaphore,
+    /// Starts the task that saves a key. A destructor cannot name it, since it cannot require `T: Send`.
+    pub(crate) begin_save: fn(Lease<T>),
     pub(crate) merge: RwLock<Option<Arc<Merge<T>>>>,
     pub(crate) on_event: RwLock<Option<Arc<OnEvent<T>>>>,
+    pub(crate) evict_after: watch::Sender<Option<Duration>>,
     /// Notified when a partition arrives, is gone, or can be frozen, and when the owners change.
     pub(crate) changed: Notify,
     /// Makes the member ask for the partitions that it owns and lacks.
     pub(crate) lacks: Notify,
+    /// Makes it ask whether other members have the tokens that it doubts.
+    pub(crate) doubts: Notify,
+    /// Makes it save the values that were changed without `save`.
+    pub(crate) inherits: Notify,
     /// The member asks for one set of partitions at a time.
     pub(crate) asking: tokio::sync::Mutex<()>,
-    pub(crate) is_closed: watch::Sender<bool>,
+    /// Set when the program waits for the remaining keys.
+    pub(crate) awaited: Latch,
+    /// Set when no further handler starts. The keys that are left are the program's.
+    pub(crate) closed: Latch,
+    /// Set when the node stops its tasks.
+    pub(crate) stopped: Latch,
 }
 
-/// Only a member that has the token of a partition has keys in it.
+/// It is locked before the state of any key. No [`Lease`] and no value may be dropped while it is locked.
 pub(crate) struct Table<T> {
     pub(crate) tokens: Tokens,
-    pub(crate) keys: Vec<BTreeMap<Arc<str>, Cell<T>>>,
+    pub(crate) partitions: Vec<Partition<T>>,
+    pub(crate) save: Option<Arc<SaveFn<T>>>,
+    /// What the calls in the queues of all keys count for.
+    pub(crate) queued_bytes: usize,
+    /// When the tasks of the node were last known to run.
+    pub(crate) awake_at: Instant,
     pub(crate) last_offer: u64,
+    /// The offer of each member that is here, and waits for the end of its stream.
+    pub(crate) arriving: BTreeMap<NodeId, Bytes>,
+    /// The owners to which partitions cannot move until an operator acts.
+    pub(crate) stuck: BTreeSet<NodeId>,
+    /// Whether the member has asked for the partitions that it lacks under the present owners.
+    pub(crate) has_searched: bool,
+    pub(crate) failed_saves: LogLimiter<()>,
     pub(crate) stats: Stats,
 }
 
-/// The value of a key. It is `None` before the key is loaded and after it is removed, and only while it has users.
-pub(crate) type Cell<T> = Arc<tokio::sync::Mutex<Option<T>>>;
+/// Only a member that has the token of a partition has keys in it.
+pub(crate) struct Partition<T> {
+    pub(crate) keys: Keys<T>,
+    pub(crate) history: History,
+    /// Rises when another member may have saved its keys. Values of an earlier era are loaded again.
+    pub(crate) era: u32,
+}
+
+pub(crate) type Keys<T> = BTreeMap<Arc<str>, Arc<Cell<T>>>;
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
+pub(crate) type SaveFn<T> =
+    dyn for<'a> Fn(String, Option<&'a mut T>) -> BoxFuture<'a, Result<(), BoxError>> + Send + Sync;
 type Merge<T> = dyn Fn(&mut T, T) + Send + Sync;
 type OnEvent<T> = dyn Fn(Event<T>) + Send + Sync;
 
 impl<T> Holder<T> {
-    pub(crate) fn stats(&self) -> Stats {
-        let table = self.table.lock();
-        let keys = table.keys.iter().map(BTreeMap::len).sum();
-        Stats { keys, partitions: table.tokens.count(), ..table.stats.clone() }
-    }
-
     pub(crate) fn report(&self, event: Event<T>) {
         let on_event = self.on_event.read().clone();
         if let Some(on_event) = on_event {
@@ -77,10 +122,93 @@ impl<T> Holder<T> {
         self.state.view().get(member).map(Member::epoch)
     }
 
-    /// Runs no further handlers. The keys that are left are the program's.
+    /// Locks the table for a decision that relies on the tokens. After a pause, a call may be the first task to run,
+    /// so it cannot wait for another one to notice that.
+    pub(crate) fn table_at(&self, now: Instant) -> MutexGuard<'_, Table<T>> {
+        let mut table = self.table.lock();
+        if now > table.awake_at + MAX_PAUSE {
+            table.awake_at = now;
+            self.doubt(&mut table, "it was paused");
+        }
+        table
+    }
+
+    /// Serves no key until the members have shown that they have not made its token again.
+    pub(crate) fn doubt(&self, table: &mut Table<T>, reason: &str) {
+        debug!(placement = &*self.name, reason, "this node may have lost its tokens");
+        table.tokens.doubt_all();
+        (0..self.partitions).for_each(|partition| table.outdate(partition));
+        self.doubts.notify_one();
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.unix_nanos() / 1_000_000
+    }
+
+    /// Waits until the handlers and saves of closed tokens have ended.
+    pub(crate) async fn idle(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if self.table.lock().tokens.is_idle() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     pub(crate) fn close(&self) {
         self.table.lock().tokens.close();
-        self.is_closed.send_replace(true);
+        self.closed.set();
+    }
+}
+
+impl<T: Send + 'static> Holder<T> {
+    /// Runs a task to its end, or until the node stops.
+    pub(crate) fn spawn<R: Send + 'static>(
+        self: Arc<Self>,
+        task: Boxed<R>,
+    ) -> JoinHandle<Option<R>> {
+        self.runtime.clone().spawn(async move {
+            tokio::select! {
+                biased;
+                () = self.stopped.wait() => None,
+                output = task => Some(output),
+            }
+        })
+    }
+}
+
+impl<T> Table<T> {
+    pub(crate) fn new(own: NodeId, partitions: u32) -> Self {
+        let empty = |_| Partition { keys: Keys::new(), history: History::default(), era: 0 };
+        Self {
+            tokens: Tokens::new(own, partitions),
+            partitions: (0..partitions).map(empty).collect(),
+            save: None,
+            queued_bytes: 0,
+            awake_at: Instant::now(),
+            last_offer: 0,
+            arriving: BTreeMap::new(),
+            stuck: BTreeSet::new(),
+            has_searched: false,
+            failed_saves: LogLimiter::new(1),
+            stats: Stats::default(),
+        }
+    }
+
+    /// Has the keys of a partition loaded again, if there is a store that another member may have written.
+    pub(crate) fn outdate(&mut self, partition: u32) {
+        let era = &mut self.partitions[partition as usize].era;
+        *era = era.wrapping_add(self.save.is_some().into());
+    }
+
+    /// Takes all keys out of a partition. Their loads end, and their queued calls look for the new holder.
+    #[must_use = "the values have to be dropped without the lock"]
+    pub(crate) fn clear(&mut self, partition: u32) -> Keys<T> {
+        let partition = &mut self.partitions[partition as usize];
+        partition.history.removed.clear();
+        partition.keys.values().for_each(|cell| cell.turn.close());
+        take(&mut partition.keys)
     }
 }
 
@@ -93,3 +221,6 @@ pub(crate) fn without_panic<R>(code: impl FnOnce() -> R) -> Result<R, BoxError> 
 pub(crate) fn tag(name: &str) -> String {
     format!("shards/{name}")
 }
+
+/// No preset reports a member failed that was silent for only so long.
+const MAX_PAUSE: Duration = Duration::from_secs(3);

@@ -22,7 +22,8 @@
 //!
 //! The placement says where a partition should be, and its token says where it is. The views of members may differ, so
 //! only the token decides who runs handlers. A holder pushes each partition to its owner, and a member makes a token
-//! only when all members have shown that there is none.
+//! only when all members have shown that there is none. A holder that may have been reported failed asks the same
+//! question before it serves again.
 
 mod shards;
 
@@ -31,11 +32,19 @@ mod entry;
 mod error;
 mod event;
 
+mod copies;
 mod driver;
 mod hand_over;
 mod holder;
+mod key;
+mod leave;
+mod receiver;
 mod search;
+mod store;
+mod waits;
 
+mod history;
+mod queue;
 mod tokens;
 mod wire;
 
@@ -45,6 +54,6 @@ pub use driver::Hosted;
 pub use entry::{Entry, Visit};
 pub use error::ShardsError;
 pub use event::{Event, Stats};
-pub use shards::{Handler, Load, Shards, Value};
+pub use shards::{Handler, Load, Save, Shards, Value};
 #[doc(hidden)]
 pub use wire::recode;

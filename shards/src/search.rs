@@ -1,27 +1,35 @@
 //! The rounds of questions by which a member finds tokens, or shows that there are none.
 
-use std::{mem::take, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem::replace, sync::Arc, time::Duration};
 
 use bytes::{Buf, Bytes};
+use rumormill_endpoint::Retry;
 use rumormill_protocol::{CallError, ErrorKind, Protocol};
-use rumormill_state::View;
+use rumormill_state::{Readiness, View};
 use rumormill_transport_api::{NodeId, excerpt};
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
 use tracing::{debug, warn};
 
 use crate::{
-    holder::Holder,
+    holder::{Holder, tag},
     shards::Value,
-    tokens::{Answer, Verdict},
+    tokens::{Answer, Subject, Verdict},
+    waits::{LATE_TIMEOUT, doubling, retry_at, sleep_until_some},
     wire::{decode_answer, decode_question, encode_answer, encode_question},
 };
 
-/// Why rounds have not decided on all tokens.
-pub(crate) enum Undecided {
-    /// Views differ, a member is silent, or a token is moving.
-    ForNow,
-    /// A member has refused for a reason that the operator has to fix.
-    Refused(NodeId, String),
+/// The attempts to decide on some tokens.
+pub(crate) struct Search<'a, T> {
+    holder: &'a Holder<T>,
+    subject: Subject,
+    /// Since when members have kept it from a decision.
+    blocked_since: Option<Instant>,
+    /// Until when it waits for silent members that do not announce the shards.
+    tags_due: Option<Instant>,
+    has_warned: bool,
 }
 
 /// Returns the protocol that answers the questions of other members.
@@ -33,103 +41,177 @@ pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>) -> Protocol {
     Protocol::bytes(&protocol_name(&holder.name), holder.clone(), handler)
 }
 
-/// Asks for the partitions that this member owns and lacks, each time `lacks` is notified. Never returns.
-pub(crate) async fn find_lacking<T: Value>(holder: &Holder<T>) {
-    let mut has_warned = false;
+/// Asks for the tokens that this member lacks, or doubts, each time `wanted` is notified. Never returns.
+pub(crate) async fn run<T: Value>(holder: &Holder<T>, subject: Subject, wanted: &Notify) {
     loop {
-        holder.lacks.notified().await;
-        let mut delay = MIN_DELAY;
-        while let Err(undecided) = ask(holder, None).await {
-            if let Undecided::Refused(member, reason) = undecided
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                warn!(placement = &*holder.name, %member, "this node cannot hold keys: {reason}");
+        wanted.notified().await;
+        let mut search = Search::new(holder, subject);
+        for failures in 1.. {
+            let is_decided = search.ask(&[]).await;
+            if subject == Subject::Lacking {
+                holder.table.lock().has_searched |= is_decided || search.has_warned;
             }
-            sleep_until(Instant::now() + delay).await;
-            delay = (2 * delay).min(MAX_DELAY);
+            if is_decided {
+                break;
+            }
+            sleep_until(retry_at(RETRY, failures)).await;
         }
         // Many calls can miss the same partitions while those move.
         sleep_until(Instant::now() + MIN_INTERVAL).await;
     }
 }
 
-/// Asks all members for the tokens of these frozen `copies`, or else of the partitions that this member owns and lacks.
-/// Makes those that do not exist, and forgets the copies of those that do.
-pub(crate) async fn ask<T: Value>(
-    holder: &Holder<T>,
-    copies: Option<&[u32]>,
-) -> Result<(), Undecided> {
-    let _asking = holder.asking.lock().await;
-    // There are owners only once the node is synced, and while it is admitted and reaches `min_members`.
-    let owners = holder.owners.current();
-    {
-        let tokens = &mut holder.table.lock().tokens;
-        let lacking = || owners.my_partitions().filter(|it| tokens.is_absent(*it)).collect();
-        let partitions: Vec<u32> = copies.map_or_else(lacking, Vec::from);
-        if partitions.is_empty() {
-            return Ok(());
-        } else if owners.members().len() == 0 {
-            return Err(Undecided::ForNow);
-        }
-        tokens.begin_claim(&partitions, copies.is_some());
+impl<'a, T: Value> Search<'a, T> {
+    pub(crate) fn new(holder: &'a Holder<T>, subject: Subject) -> Self {
+        Self { holder, subject, blocked_since: None, tags_due: None, has_warned: false }
     }
-    let mut undecided = Undecided::ForNow;
-    loop {
-        let others = round(holder, &mut undecided).await;
+
+    /// Asks all members for the tokens of its subject; `copies` are the frozen partitions, if it is those. Makes the
+    /// tokens that do not exist, and forgets the copies of those that do. Returns whether all are decided.
+    pub(crate) async fn ask(&mut self, copies: &[u32]) -> bool {
+        let Self { holder, subject, .. } = *self;
+        let _asking = holder.asking.lock().await;
+        // There are owners only once the node is synced, and while it is admitted and reaches `min_members`.
+        let owners = holder.owners.current();
+        let is_draining = holder.state.local().readiness() == Readiness::Draining;
+        let partitions: Vec<u32> = {
+            let tokens = &mut holder.table.lock().tokens;
+            let partitions: Vec<u32> = match subject {
+                // It would load keys that a member which has just left may still be giving to its program.
+                Subject::Lacking if is_draining => Vec::new(),
+                Subject::Lacking => {
+                    owners.my_partitions().filter(|it| tokens.is_absent(*it)).collect()
+                }
+                Subject::Doubted => tokens.held().filter(|it| tokens.is_doubted(*it)).collect(),
+                Subject::Copies { .. } => copies.into(),
+            };
+            if partitions.is_empty() || owners.members().len() == 0 {
+                return partitions.is_empty();
+            }
+            tokens.begin_claim(&partitions, subject);
+            partitions
+        };
+        loop {
+            let others = self.round().await;
+            match self.end_round(&partitions, others) {
+                Verdict::Again => (),
+                // The copies of a doubted token have to meet before either is served.
+                Verdict::Decided { found } => {
+                    return subject != Subject::Doubted || found.is_empty();
+                }
+                Verdict::Undecided => return false,
+            }
+        }
+    }
+
+    /// Applies the verdict on a round to the keys.
+    fn end_round(&self, partitions: &[u32], others: usize) -> Verdict {
+        let Self { holder, subject, .. } = *self;
         let members = digest(&holder.state.view());
-        let mut table = holder.table.lock();
+        // Declared before the lock, so that the program's values are dropped without it.
+        let mut outdated = Vec::new();
+        let mut table = holder.table_at(Instant::now());
+        let missing = Vec::from_iter(partitions.iter().filter(|it| !table.tokens.is_held(**it)));
         let verdict = table.tokens.end_round(others, members);
         debug!(
             placement = &*holder.name,
+            ?subject,
             others,
-            is_decided = matches!(verdict, Verdict::Decided { .. }),
+            ?verdict,
             "asked the members for tokens"
         );
+        for &partition in missing {
+            let is_made = table.tokens.is_held(partition);
+            if is_made && subject == (Subject::Copies { may_resume: true }) {
+                table.outdate(partition);
+            } else if is_made || table.tokens.is_absent(partition) {
+                outdated.push(table.clear(partition));
+                if is_made {
+                    table.partitions[partition as usize].history.restart(holder.now_ms());
+                }
+            }
+        }
         holder.changed.notify_waiters();
-        match verdict {
-            Verdict::Again => (),
-            Verdict::Undecided => return Err(undecided),
-            Verdict::Decided { found } => {
-                let outdated = found.into_iter().filter(|_| copies.is_some());
-                let outdated: Vec<_> =
-                    outdated.map(|it| take(&mut table.keys[it as usize])).collect();
-                // The program's values are dropped without the lock.
-                drop(table);
-                drop(outdated);
-                return Ok(());
-            }
-        }
+        verdict
     }
-}
 
-/// Asks each other member once, and returns their number.
-///
-/// Members without the tag are asked, too, since their tag may still be on its way.
-async fn round<T: Value>(holder: &Holder<T>, undecided: &mut Undecided) -> usize {
-    let view = holder.state.view();
-    let others: Vec<_> = view.ids().filter(|member| *member != holder.own).collect();
-    let question = holder.table.lock().tokens.begin_round(digest(&view));
-    let question = encode_question(holder.partitions, &question);
-    let mut replies =
-        holder.protocols.query_bytes(others.clone(), &protocol_name(&holder.name), question);
-    while let Some((member, reply)) = replies.next().await {
-        let answer = match reply {
-            Ok(answer) => decode_answer(&answer),
-            Err(CallError::Failed(reason)) if !reason.is_empty() => {
-                *undecided = Undecided::Refused(
-                    member,
-                    excerpt(&String::from_utf8_lossy(&reason)).to_string(),
-                );
-                None
-            }
-            // It has never had these shards. Any other error says nothing.
-            Err(error) => (error.kind() == Some(ErrorKind::UnknownProtocol)).then(Answer::default),
+    /// Asks each other member once, and returns the number of those whose answer counts.
+    ///
+    /// Members without the tag are asked, too, since their tag may still be on its way. But they block no token for
+    /// longer than that can take.
+    async fn round(&mut self) -> usize {
+        let holder = self.holder;
+        let view = holder.state.view();
+        let tag = tag(&holder.name);
+        let mut silent = BTreeSet::from_iter(view.ids().filter(|member| *member != holder.own));
+        let mut others = silent.len();
+        let question = holder.table.lock().tokens.begin_round(digest(&view));
+        let question = encode_question(holder.partitions, &question);
+        let mut replies =
+            holder.protocols.query_bytes(silent.clone(), &protocol_name(&holder.name), question);
+        let has_holder = |members: &BTreeSet<NodeId>| {
+            let view = holder.state.view();
+            members.iter().any(|it| view.get(*it).is_some_and(|it| it.tag(&tag).is_some()))
         };
-        if let Some(answer) = answer {
-            holder.table.lock().tokens.on_answer(member, &answer);
+        let began = Instant::now();
+        let mut blocker = None;
+        loop {
+            // The time runs only once the holders have answered, which shows that this node is not the one cut off.
+            let limit = (!has_holder(&silent))
+                .then(|| *self.tags_due.get_or_insert_with(|| Instant::now() + LATE_TIMEOUT));
+            let reply = tokio::select! {
+                biased;
+                reply = replies.next() => reply,
+                () = sleep_until_some(limit) => None,
+            };
+            let Some((member, reply)) = reply else { break };
+            match reply.as_deref().map(decode_answer) {
+                Ok(Some(answer)) => {
+                    if self.subject == Subject::Doubted && !answer.held.is_empty() {
+                        blocker =
+                            Some((member, "it has a second copy of them, which has not moved"));
+                    }
+                    holder.table.lock().tokens.on_answer(member, &answer);
+                }
+                // It has never had these shards.
+                Err(error) if error.kind() == Some(ErrorKind::UnknownProtocol) => others -= 1,
+                Err(CallError::Failed(reason)) if !reason.is_empty() => {
+                    self.warn(member, &excerpt(&String::from_utf8_lossy(reason)));
+                }
+                Err(CallError::Other(error)) if error.kind() != ErrorKind::Denied => continue,
+                _ => blocker = Some((member, "it knows other members than this node does")),
+            }
+            silent.remove(&member);
+        }
+        if silent.is_empty() || has_holder(&silent) {
+            self.tags_due = None;
+        }
+        if self.tags_due.is_some_and(|due| due <= Instant::now()) {
+            debug!(
+                placement = &*holder.name,
+                ?silent,
+                "goes on without members that hold no shards"
+            );
+            others -= silent.len();
+            silent.clear();
+        }
+        let blocker = silent.first().map(|member| (*member, "it does not answer")).or(blocker);
+        self.blocked_since = blocker.map(|_| self.blocked_since.unwrap_or(began));
+        if let Some((member, reason)) = blocker
+            && self.blocked_since.is_some_and(|since| since.elapsed() >= MAX_QUIET_BLOCK)
+        {
+            self.warn(member, reason);
+        }
+        others
+    }
+
+    fn warn(&mut self, member: NodeId, reason: &str) {
+        if !replace(&mut self.has_warned, true) {
+            let view = self.holder.state.view();
+            let name = view.get(member).map(|member| member.name());
+            warn!(placement = &*self.holder.name, %member, name, "a member keeps this node from serving keys: {reason}");
         }
     }
-    others.len()
 }
 
 /// The error is empty if the asker should just try again.
@@ -159,8 +241,9 @@ fn protocol_name(placement: &str) -> String {
     format!("rumormill/tokens/1/{placement}")
 }
 
-/// The waits between attempts that decide nothing. They double.
-const MIN_DELAY: Duration = Duration::from_millis(20);
-const MAX_DELAY: Duration = Duration::from_secs(1);
+/// The waits between attempts that decide nothing.
+const RETRY: Retry = doubling(Duration::from_millis(20), Duration::from_secs(1));
 /// The time from one decision to the next questions.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a member may block tokens before a warning names it. Calls for their keys begin to fail then.
+const MAX_QUIET_BLOCK: Duration = Duration::from_secs(10);

@@ -11,6 +11,9 @@
 //!
 //! **Resuming.** If the receiver of an offer is gone before its answer, it may have passed the token on. So the sender
 //! resumes only after the same rounds. Of two such copies, the one with the higher generation wins.
+//!
+//! **Doubting.** While a member is reported failed, the others make its tokens again. So after a pause or a drop, it
+//! serves a partition only once the same rounds have found no second token, or the two have met.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,9 +36,9 @@ pub(crate) struct Tokens {
 /// What a member does with a call for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// It runs the handler, and then calls [`Tokens::exit`].
+    /// It runs the handler between [`Tokens::enter`] and [`Tokens::exit`].
     Granted,
-    /// It has the token, but is passing it on.
+    /// It has the token, but is passing it on or doubts it.
     Moving,
     /// It lacks the token, and may have heard where that is.
     Absent { hint: Option<NodeId> },
@@ -49,6 +52,17 @@ pub(crate) enum Freeze {
     Closing,
     /// The member lacks the token, or has offered it already.
     Unavailable,
+}
+
+/// The tokens for which a member asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// Those of the partitions that it owns and lacks.
+    Lacking,
+    /// Those of frozen copies whose receiver is gone. If their values may not resume, the tokens are made again.
+    Copies { may_resume: bool },
+    /// Those that it holds, and that other members may have made again.
+    Doubted,
 }
 
 /// Orders the offers of one member, across its restarts.
@@ -94,6 +108,7 @@ struct Slot {
     token: Token,
     generation: u64,
     hint: Option<NodeId>,
+    is_doubted: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,7 +138,7 @@ enum Phase {
 /// The rounds of questions that this member is asking.
 #[derive(Debug)]
 struct Claim {
-    has_copies: bool,
+    subject: Subject,
     /// The partitions that no member has had so far.
     open: BTreeSet<u32>,
     found: Vec<u32>,
@@ -148,28 +163,37 @@ impl Tokens {
         Self { own, slots, claim: None, answered: BTreeMap::new(), phase: Phase::Running }
     }
 
-    pub(crate) fn enter(&mut self, partition: u32) -> Access {
-        let Slot { token, hint, .. } = &mut self.slots[partition as usize];
+    pub(crate) fn access(&self, partition: u32) -> Access {
+        let Slot { token, hint, is_doubted, .. } = self.slots[partition as usize];
         match token {
-            Token::Held { running } if self.phase != Phase::Closed => {
-                *running += 1;
-                Access::Granted
-            }
-            Token::Absent => Access::Absent { hint: *hint },
+            Token::Held { .. } if self.phase != Phase::Closed && !is_doubted => Access::Granted,
+            Token::Absent => Access::Absent { hint },
             _ => Access::Moving,
         }
     }
 
-    /// Enters a partition that this member has just taken, even if it is closing.
-    pub(crate) fn enter_held(&mut self, partition: u32) {
+    /// Keeps a partition that this member holds from being frozen, even if it is closing.
+    pub(crate) fn enter(&mut self, partition: u32) {
         *self.slots[partition as usize].running() += 1;
     }
 
-    /// Notes the end of a handler. Returns whether a hand-over has waited for it.
+    /// Notes the end of a handler. Returns whether a hand-over or a leave may have waited for it.
     pub(crate) fn exit(&mut self, partition: u32) -> bool {
         let slot = &mut self.slots[partition as usize];
         *slot.running() -= 1;
-        slot.token == Token::Closing { running: 0 }
+        slot.token == Token::Closing { running: 0 } || self.phase == Phase::Closed
+    }
+
+    /// Whether a partition is closing, and cannot be frozen yet.
+    pub(crate) fn awaits_handlers(&self, partition: u32) -> bool {
+        matches!(self.slots[partition as usize].token, Token::Closing { running: 1.. })
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        let is_running = |slot: &Slot| {
+            matches!(slot.token, Token::Held { running: 1.. } | Token::Closing { running: 1.. })
+        };
+        !self.slots.iter().any(is_running)
     }
 
     /// Returns the partitions whose tokens this member has, and has not offered.
@@ -191,8 +215,33 @@ impl Tokens {
         self.slots[partition as usize].token == Token::Absent
     }
 
+    pub(crate) fn is_held(&self, partition: u32) -> bool {
+        self.slots[partition as usize].is_held()
+    }
+
+    pub(crate) fn is_doubted(&self, partition: u32) -> bool {
+        self.slots[partition as usize].is_doubted
+    }
+
+    pub(crate) fn set_doubted(&mut self, partition: u32, is_doubted: bool) {
+        self.slots[partition as usize].is_doubted = is_doubted;
+    }
+
+    /// Doubts all tokens, and the answers that this member has got so far.
+    pub(crate) fn doubt_all(&mut self) {
+        self.slots.iter_mut().for_each(|slot| slot.is_doubted = true);
+        if let Some(claim) = &mut self.claim {
+            claim.open.clear();
+            claim.has_yielded = true;
+        }
+    }
+
     pub(crate) fn set_hint(&mut self, partition: u32, holder: NodeId) {
         self.slots[partition as usize].hint = Some(holder);
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.phase == Phase::Running
     }
 
     pub(crate) fn begin_leave(&mut self) {
@@ -293,12 +342,15 @@ impl Tokens {
 
 /// # Making a token
 impl Tokens {
-    /// Begins to ask for tokens that are absent, or for those of frozen copies whose receiver is gone.
-    pub(crate) fn begin_claim(&mut self, partitions: &[u32], has_copies: bool) {
-        let expected = if has_copies { Token::Orphaned } else { Token::Absent };
-        debug_assert!(partitions.iter().all(|it| self.slots[*it as usize].token == expected));
+    /// Begins to ask for tokens.
+    pub(crate) fn begin_claim(&mut self, partitions: &[u32], subject: Subject) {
+        debug_assert!(partitions.iter().all(|&partition| match subject {
+            Subject::Lacking => self.is_absent(partition),
+            Subject::Copies { .. } => self.slots[partition as usize].token == Token::Orphaned,
+            Subject::Doubted => self.is_held(partition),
+        }));
         self.claim = Some(Claim {
-            has_copies,
+            subject,
             open: partitions.iter().copied().collect(),
             found: Vec::new(),
             has_yielded: false,
@@ -312,7 +364,7 @@ impl Tokens {
         let claim = self.claim.as_mut().expect("invariant: a round is part of a claim");
         claim.round = Round { members, asked: claim.open.len(), generations: BTreeMap::new() };
         let partitions = Vec::from_iter(claim.open.iter().copied());
-        let copies = partitions.iter().filter(|_| claim.has_copies);
+        let copies = partitions.iter().filter(|_| claim.has_copies());
         let copies = copies.map(|partition| self.slots[*partition as usize].generation).collect();
         Question { members, partitions, copies }
     }
@@ -366,9 +418,12 @@ impl Tokens {
     pub(crate) fn end_round(&mut self, others: usize, members: u128) -> Verdict {
         let mut claim = self.claim.take().expect("invariant: a round is part of a claim");
         let round = take(&mut claim.round);
-        // Copies are all resumed or forgotten at once, since their offer is repeated if its receiver returns.
-        let may_make =
-            if claim.has_copies { !claim.has_yielded } else { self.phase == Phase::Running };
+        let may_make = match claim.subject {
+            Subject::Lacking => self.phase == Phase::Running,
+            // Copies are all resumed or forgotten at once, since their offer is repeated if its receiver returns.
+            Subject::Copies { .. } => !claim.has_yielded,
+            Subject::Doubted => true,
+        };
         let is_complete = round.generations.len() == others && round.members == members;
         if !may_make || !(is_complete || claim.open.is_empty()) {
             return Verdict::Undecided;
@@ -378,15 +433,18 @@ impl Tokens {
             self.claim = Some(claim);
             return Verdict::Again;
         }
-        for partition in claim.open {
+        for &partition in &claim.open {
             let slot = &mut self.slots[partition as usize];
-            slot.token = Token::Held { running: 0 };
-            slot.generation = slot.generation.saturating_add(1);
+            slot.is_doubted = false;
+            if claim.subject != Subject::Doubted {
+                slot.token = Token::Held { running: 0 };
+                slot.generation = slot.generation.saturating_add(1);
+            }
         }
         if claim.has_yielded {
             return Verdict::Undecided;
         }
-        for partition in claim.found.iter().filter(|_| claim.has_copies) {
+        for partition in claim.found.iter().filter(|_| claim.has_copies()) {
             self.slots[*partition as usize].token = Token::Absent;
         }
         Verdict::Decided { found: claim.found }
@@ -395,6 +453,12 @@ impl Tokens {
     /// Whether this member has a token, or is about to make one.
     pub(crate) fn is_in_use(&self) -> bool {
         self.claim.is_some() || self.count() > 0
+    }
+}
+
+impl Claim {
+    fn has_copies(&self) -> bool {
+        matches!(self.subject, Subject::Copies { .. })
     }
 }
 

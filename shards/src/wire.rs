@@ -3,7 +3,10 @@
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
-use crate::tokens::{Answer, OfferId, Question};
+use crate::{
+    history::History,
+    tokens::{Answer, OfferId, Question},
+};
 
 /// What a call has before its encoded request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +28,7 @@ pub(crate) enum Status {
     InvalidRequest = 3,
     InvalidReply = 4,
     Busy = 5,
+    NotSaved = 6,
 }
 
 /// What an offer has before its partitions.
@@ -37,19 +41,51 @@ pub(crate) struct OfferHead {
     pub(crate) receiver_epoch: u64,
 }
 
-/// A partition of an offer.
-pub(crate) struct Offered<'a> {
+/// The version of the protocol of offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// The only one of 0.13.
+    Plain = 1,
+    WithNotes = 2,
+}
+
+/// A partition of an offer, with its values encoded or not.
+pub(crate) struct Offered<'a, V> {
     pub(crate) partition: u32,
     pub(crate) generation: u64,
-    /// Its keys, with their encoded values.
-    pub(crate) keys: Vec<(&'a str, &'a [u8])>,
+    pub(crate) notes: Option<Notes>,
+    pub(crate) keys: Vec<(&'a str, V)>,
+}
+
+/// What the sender knows of an offered partition.
+pub(crate) struct Notes {
+    /// Whether the store has all its values.
+    pub(crate) is_saved: bool,
+    pub(crate) is_doubted: bool,
+    pub(crate) history: History,
+}
+
+impl Version {
+    pub(crate) fn protocol_name(self, placement: &str) -> String {
+        format!("rumormill/offers/{}/{placement}", self as u8)
+    }
+}
+
+impl<V> Offered<'_, V> {
+    pub(crate) fn is_saved(&self) -> bool {
+        self.notes.as_ref().is_some_and(|notes| notes.is_saved)
+    }
 }
 
 impl<'a> CallHead<'a> {
-    pub(crate) fn encode(self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.key.len() + 128);
+    pub(crate) fn put(self, bytes: &mut Vec<u8>) {
         bytes.put_u8(self.is_lost.into());
-        put_bytes(&mut bytes, self.key.as_bytes());
+        put_bytes(bytes, self.key.as_bytes());
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.put(&mut bytes);
         bytes
     }
 
@@ -66,6 +102,13 @@ impl Status {
         [&[self as u8], body].concat().into()
     }
 
+    /// Returns the status with room for a short body.
+    pub(crate) fn head(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(64);
+        bytes.put_u8(self as u8);
+        bytes
+    }
+
     pub(crate) fn not_here(hint: Option<NodeId>) -> Bytes {
         Self::NotHere.with_body(hint.as_ref().map_or(&[], |hint| &hint.0))
     }
@@ -80,6 +123,7 @@ impl Status {
             Self::InvalidRequest,
             Self::InvalidReply,
             Self::Busy,
+            Self::NotSaved,
         ];
         Some((*all.get(usize::from(*number))?, body))
     }
@@ -97,13 +141,28 @@ impl OfferHead {
 }
 
 /// Begins a partition of an offer. Each of its keys follows with [`put_bytes`], and then the value.
-pub(crate) fn put_partition(bytes: &mut Vec<u8>, partition: u32, generation: u64, keys: usize) {
+pub(crate) fn put_partition(
+    bytes: &mut Vec<u8>,
+    partition: u32,
+    generation: u64,
+    notes: Option<&Notes>,
+    keys: usize,
+) {
     bytes.put_u32(partition);
     bytes.put_u64(generation);
+    if let Some(Notes { is_saved, is_doubted, history }) = notes {
+        bytes.put_u8(u8::from(*is_saved) | u8::from(*is_doubted) << 1);
+        bytes.put_u64(history.made_at);
+        bytes.put_u32(history.removed.len() as u32);
+        history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
+    }
     bytes.put_u32(keys as u32);
 }
 
-pub(crate) fn decode_offer(mut rest: &[u8]) -> Option<(OfferHead, Vec<Offered<'_>>)> {
+pub(crate) fn decode_offer(
+    mut rest: &[u8],
+    version: Version,
+) -> Option<(OfferHead, Vec<Offered<'_, &[u8]>>)> {
     let partitions = rest.try_get_u32().ok()?;
     let id = OfferId { epoch: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
     let head = OfferHead { partitions, id, receiver_epoch: rest.try_get_u64().ok()? };
@@ -111,11 +170,12 @@ pub(crate) fn decode_offer(mut rest: &[u8]) -> Option<(OfferHead, Vec<Offered<'_
     while !rest.is_empty() {
         let partition = rest.try_get_u32().ok().filter(|partition| *partition < partitions)?;
         let generation = rest.try_get_u64().ok()?;
+        let notes = if version == Version::Plain { None } else { Some(get_notes(&mut rest)?) };
         let mut keys = Vec::new();
         for _ in 0..rest.try_get_u32().ok()? {
             keys.push((str::from_utf8(get_bytes(&mut rest)?).ok()?, get_bytes(&mut rest)?));
         }
-        offered.push(Offered { partition, generation, keys });
+        offered.push(Offered { partition, generation, notes, keys });
     }
     Some((head, offered))
 }
@@ -167,19 +227,21 @@ pub(crate) fn decode_answer(mut rest: &[u8]) -> Option<Answer> {
 /// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
 #[doc(hidden)] // For the fuzzer.
 pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
-    let offer = decode_offer(input).map(|(head, offered)| {
+    let offer = |version| {
+        let (head, offered) = decode_offer(input, version)?;
         let mut bytes = head.encode();
-        for Offered { partition, generation, keys } in offered {
-            put_partition(&mut bytes, partition, generation, keys.len());
+        for Offered { partition, generation, notes, keys } in offered {
+            put_partition(&mut bytes, partition, generation, notes.as_ref(), keys.len());
             for (key, value) in keys {
                 put_bytes(&mut bytes, key.as_bytes());
                 put_bytes(&mut bytes, value);
             }
         }
-        bytes
-    });
+        Some(bytes)
+    };
     let all = [
-        offer,
+        offer(Version::Plain),
+        offer(Version::WithNotes),
         CallHead::decode(input).map(|(head, _)| head.encode()),
         Status::decode(input).map(|(status, body)| status.with_body(body).into()),
         decode_taken(input).map(|(taken, problem)| encode_taken(&taken, problem)),
@@ -199,6 +261,16 @@ fn get_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     rest.split_off(..len as usize)
 }
 
+fn get_notes(rest: &mut &[u8]) -> Option<Notes> {
+    let flags = rest.try_get_u8().ok().filter(|flags| *flags <= 3)?;
+    let made_at = rest.try_get_u64().ok()?;
+    let count = rest.try_get_u32().ok()?;
+    let removed = (0..count).map(|_| rest.try_get_u64().ok()).collect::<Option<Vec<_>>>();
+    let removed = removed.filter(|hashes| hashes.is_sorted_by(|a, b| a < b))?.into_iter().collect();
+    let history = History { made_at, removed };
+    Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history })
+}
+
 fn put_list(bytes: &mut Vec<u8>, partitions: &[u32]) {
     bytes.put_u32(partitions.len() as u32);
     partitions.iter().for_each(|partition| bytes.put_u32(*partition));
@@ -215,17 +287,24 @@ mod tests {
     #[test]
     fn the_vectors_in_the_docs_are_current() {
         let id = OfferId { epoch: 1, serial: 2 };
-        let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
-        put_partition(&mut offer, 7, 5, 1);
-        put_bytes(&mut offer, b"k");
-        put_bytes(&mut offer, b"v");
+        let offer = |notes| {
+            let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
+            put_partition(&mut offer, 7, 5, notes, 1);
+            put_bytes(&mut offer, b"k");
+            put_bytes(&mut offer, b"v");
+            offer
+        };
+        let mut history = History { made_at: 4, ..History::default() };
+        history.on_removed("r", 64);
+        let notes = Notes { is_saved: false, is_doubted: true, history };
         let question = Question { members: 9, partitions: vec![7, 8], copies: Vec::new() };
         let answer = Answer { generations: 1, held: vec![7], pending: vec![8] };
         let page = include_str!("../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("shard call", CallHead { is_lost: false, key: "k" }.encode()),
-            ("shard offer", offer),
+            ("shard offer", offer(None)),
+            ("shard offer with notes", offer(Some(&notes))),
             ("shard taken", encode_taken(&[7], "")),
             ("shard question", encode_question(64, &question)),
             ("shard answer", encode_answer(&answer)),

@@ -3,9 +3,12 @@
 //! A change of the candidates takes effect after `settle`, whatever follows it. A node that drains relies on
 //! that: it serves for so long, and its keys have then moved everywhere.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
 use rumormill_primitives::sync::RwLock;
@@ -18,9 +21,10 @@ use tracing::debug;
 
 use crate::{
     driver::sleep_until_some,
+    member_state::Readiness,
     observer::Observer,
     ownership::{Ownership, OwnershipChange},
-    placement::{DEFAULT_SETTLE, Placement},
+    placement::{Candidate, DEFAULT_SETTLE, Placement},
     services::send_candidates,
     settled::Settled,
     signal::Signal,
@@ -69,6 +73,8 @@ struct Latest {
     ownership: RwLock<Ownership>,
     /// The table without owners, which applies once the task has ended.
     vacant: Ownership,
+    /// The candidates that have lately lost their keys, and when.
+    former: RwLock<Vec<(Candidate, Instant)>>,
     /// The live members. An owner that has failed is missing here before its keys have moved.
     view: RwLock<View>,
     /// Whether the task has ended.
@@ -98,9 +104,35 @@ impl Owners {
     }
 
     /// Whether a member is live now. One that has failed owns its keys until the owners have settled.
-    #[doc(hidden)]
-    pub fn is_live(&self, member: NodeId) -> bool {
+    fn is_live(&self, member: NodeId) -> bool {
         self.table.latest.view.read().get(member).is_some()
+    }
+
+    /// Whether a member is live now, and has this tag.
+    #[doc(hidden)]
+    pub fn has_tag(&self, member: NodeId, tag: &str) -> bool {
+        self.table.latest.view.read().get(member).is_some_and(|member| member.tag(tag).is_some())
+    }
+
+    /// Returns the member that has owned a key until it began to drain, if that was lately and it still has this tag.
+    #[doc(hidden)]
+    pub fn draining_owner(&self, key: &str, tag: &str) -> Option<NodeId> {
+        let Latest { former, view, .. } = &*self.table.latest;
+        let is_draining = |(candidate, since): &&(Candidate, Instant)| {
+            view.read().get(candidate.node).is_some_and(|member| {
+                member.readiness() == Some(Readiness::Draining)
+                    && member.tag(tag).is_some()
+                    && since.elapsed() < FORMER_TIME
+            })
+        };
+        let draining =
+            Vec::from_iter(former.read().iter().filter(is_draining).map(|it| it.0.clone()));
+        if draining.is_empty() {
+            return None;
+        }
+        let candidates = [&draining, self.current().candidates()].concat();
+        let owner = *self.table.placement.locate(key.as_bytes(), &candidates).1.first()?;
+        draining.iter().any(|candidate| candidate.node == owner).then_some(owner)
     }
 
     /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails
@@ -191,6 +223,7 @@ impl Table {
         let latest = Arc::new(Latest {
             ownership: RwLock::new(vacant.clone()),
             vacant,
+            former: RwLock::default(),
             view: RwLock::new(View::default()),
             is_final: AtomicBool::new(false),
             changed: Signal::default(),
@@ -224,6 +257,15 @@ impl Table {
 
 impl Publisher {
     fn publish(&self, ownership: Ownership) {
+        let old = self.0.ownership.read().clone();
+        let has_gone = |old: &Candidate| {
+            ownership.candidates().binary_search_by_key(&old.node, |new| new.node).is_err()
+        };
+        let mut former = self.0.former.write();
+        former.retain(|(candidate, since)| has_gone(candidate) && since.elapsed() < FORMER_TIME);
+        let gone = old.candidates().iter().filter(|candidate| has_gone(candidate));
+        former.extend(gone.map(|candidate| (candidate.clone(), Instant::now())));
+        drop(former);
         *self.0.ownership.write() = ownership;
         self.0.changed.notify();
     }
@@ -311,3 +353,6 @@ async fn follow(
         settled.observe(candidates, is_fellow_joiner, now);
     }
 }
+
+/// How long a former owner is remembered. A leave with shards takes less by default.
+const FORMER_TIME: Duration = Duration::from_secs(30);

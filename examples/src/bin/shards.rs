@@ -66,11 +66,19 @@ async fn hold(join: &str, bytes: usize) -> Result<()> {
         Ok(counter.count)
     })?;
 
+    // No successor loads these keys until the hook has ended. So a real service would write them to its store here.
+    node.before_leave("counters", async move |_node, _deadline| {
+        match counters.remaining().await.len() {
+            0 => Ok(()),
+            keys => Err(format!("no member has taken {keys} keys").into()),
+        }
+    })?;
+
     spawn_blocking(|| io::stdin().read_line(&mut String::new())).await??;
     node.leave().await;
-    match counters.remaining().await.len() {
-        0 => Ok(()),
-        keys => Err(format!("no member has taken {keys} keys").into()),
+    match node.operator().drain_report().and_then(|mut report| report.failed_hooks.pop()) {
+        None => Ok(()),
+        Some(hook) => Err(hook.reason.into()),
     }
 }
 

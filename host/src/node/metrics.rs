@@ -48,7 +48,7 @@ pub(super) fn node_page(node: &Node) -> String {
     };
     let admission = admission.with_certificate(node.0.core.expiry.check());
     #[cfg(feature = "typed")]
-    let shards = page(super::shards::SHARDS, &node.0.shards.stats());
+    let shards = page(super::shards::SHARDS, &node.shard_stats());
     #[cfg(not(feature = "typed"))]
     let shards = String::new();
     operator.metrics().prometheus()

@@ -1,19 +1,19 @@
 //! The shards that a node holds, as a part of its tasks, its leave and its metrics.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use rumormill_primitives::sync::Mutex;
-use rumormill_shards::{Load, ShardClient, Shards, ShardsError, Stats, Value};
+use rumormill_gossip::Incidents;
+use rumormill_primitives::{sync::Mutex, task::boxed};
+use rumormill_shards::{Hosted, Load, ShardClient, Shards, ShardsError, Stats, Value};
 use rumormill_state::Placement;
+use tokio::sync::watch;
 
 use super::Node;
 use crate::metrics::{Family, families};
 
-/// What returns the counters of each placement, by its name.
+/// The shards of each placement, by its name.
 #[derive(Default)]
-pub(super) struct HeldShards(Mutex<Vec<(String, Box<ReadStats>)>>);
-
-type ReadStats = dyn Fn() -> Stats + Send + Sync;
+pub(super) struct HeldShards(Mutex<Vec<(String, Arc<dyn Hosted>)>>);
 
 /// # Shards
 ///
@@ -41,12 +41,15 @@ impl Node {
             return Err(ShardsError::Leaving);
         }
         let name = placement.name().to_owned();
-        let (shards, hosted) =
-            Shards::start(self.id(), self.state(), self.protocols(), placement, load)?;
-        let leave = async move |_node, deadline| Ok((hosted.leave)(deadline).await?);
+        let core = self.core();
+        let (shards, hosted, task) =
+            Shards::start(&core.endpoint, self.state(), self.protocols(), placement, load)?;
+        let leaving = hosted.clone();
+        let leave = async move |_node, deadline| Ok(leaving.leave(deadline).await?);
         self.before_leave(&format!("shards/{name}"), leave).map_err(|_| ShardsError::Leaving)?;
-        self.core().spawn(hosted.task);
-        self.0.shards.0.lock().push((name, hosted.stats));
+        core.spawn(task);
+        core.spawn(boxed(report_drops(core.gossip.watch_incidents(), hosted.clone())));
+        self.0.shards.0.lock().push((name, hosted));
         Ok(shards)
     }
 
@@ -63,16 +66,24 @@ impl Node {
     pub fn shard_client(&self, placement: Placement) -> Result<ShardClient, ShardsError> {
         ShardClient::new(self.id(), self.protocols().clone(), placement, |it| self.owners(it))
     }
+
+    /// Returns the name of a placement whose partitions still have to move or be made.
+    #[doc(hidden)]
+    pub fn unsettled_shards(&self) -> Option<String> {
+        let held = self.0.shards.0.lock();
+        held.iter().find(|(_, hosted)| !hosted.is_settled()).map(|(name, _)| name.clone())
+    }
+
+    pub(crate) fn shard_stats(&self) -> Vec<(String, Stats)> {
+        let held = self.0.shards.0.lock();
+        held.iter().map(|(name, hosted)| (name.clone(), hosted.stats())).collect()
+    }
 }
 
 impl HeldShards {
     /// Returns the default of `leave.deadline`, if the node holds shards.
     pub(super) fn default_deadline(&self) -> Option<Duration> {
         (!self.0.lock().is_empty()).then_some(LEAVE_DEADLINE)
-    }
-
-    pub(super) fn stats(&self) -> Vec<(String, Stats)> {
-        self.0.lock().iter().map(|(name, stats)| (name.clone(), stats())).collect()
     }
 }
 
@@ -90,7 +101,21 @@ pub(super) const SHARDS: &[Family<Vec<(String, Stats)>>] = families! { |all|
     Counter "rumormill_shard_losses_total" ["placement"] => each(all, |stats| stats.losses);
     /// Keys of which this node has received a second copy, as after a split.
     Counter "rumormill_shard_duplicates_total" ["placement"] => each(all, |stats| stats.duplicates);
+    /// Saves of keys that have succeeded (ok), and those that have failed or timed out (failed).
+    Counter "rumormill_shard_saves_total" ["placement", "result"] =>
+        each(all, |stats| [("ok", stats.saves), ("failed", stats.failed_saves)]);
+    /// Idle keys that this node has dropped from memory.
+    Counter "rumormill_shard_evictions_total" ["placement"] => each(all, |stats| stats.evictions);
 };
+
+/// Informs the shards each time that members have declared this node failed.
+async fn report_drops(mut incidents: watch::Receiver<Incidents>, hosted: Arc<dyn Hosted>) {
+    let mut drops = incidents.borrow().drops;
+    while let Ok(later) = incidents.wait_for(|it| it.drops > drops).await.map(|it| it.drops) {
+        drops = later;
+        hosted.on_dropped();
+    }
+}
 
 fn each<'a, S>(all: &'a [(String, Stats)], samples: impl Fn(&'a Stats) -> S) -> Vec<(&'a str, S)> {
     all.iter().map(|(name, stats)| (&**name, samples(stats))).collect()

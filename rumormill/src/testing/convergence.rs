@@ -16,13 +16,26 @@ impl<'a> Convergence<'a> {
 
     /// Describes the first difference, if there is one.
     pub(super) fn difference(&self) -> Option<String> {
-        self.other_members().or_else(|| self.other_summary()).or_else(|| self.looking())
+        self.other_members()
+            .or_else(|| self.other_summary())
+            .or_else(|| self.looking())
+            .or_else(|| self.moving_shards())
     }
 
     fn looking(&self) -> Option<String> {
         self.0.iter().find_map(|(name, node, _)| {
             Some(format!("{name}: {}", node.protocols().why_not_joined()?))
         })
+    }
+
+    fn moving_shards(&self) -> Option<String> {
+        #[cfg(feature = "typed")]
+        for (name, node, _) in &self.0 {
+            if let Some(placement) = node.unsettled_shards() {
+                return Some(format!("the shards '{placement}' have not settled at {name}"));
+            }
+        }
+        None
     }
 
     fn other_members(&self) -> Option<String> {

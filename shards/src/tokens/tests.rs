@@ -68,7 +68,10 @@ impl World {
         let running = self.members.values().filter(|it| it.tokens.phase == Phase::Running).count();
         let member = self.members.get_mut(&own).unwrap();
         match self.rng.random_range(0..100) {
-            0..12 => member.running += u32::from(member.tokens.enter(0) == Access::Granted),
+            0..12 if member.tokens.access(0) == Access::Granted => {
+                member.tokens.enter(0);
+                member.running += 1;
+            }
             12..26 if member.running > 0 => {
                 member.tokens.exit(0);
                 member.running -= 1;
@@ -135,9 +138,9 @@ impl World {
             }
         } else if member.receiver.is_some_and(|to| !member.view.contains(&to)) {
             member.tokens.set_orphaned(&[0], true);
-            member.tokens.begin_claim(&[0], true);
+            member.tokens.begin_claim(&[0], COPIES);
         } else if member.tokens.is_absent(0) {
-            member.tokens.begin_claim(&[0], false);
+            member.tokens.begin_claim(&[0], Subject::Lacking);
         } else {
             return;
         }
@@ -209,8 +212,12 @@ fn holder(own: u8, generation: u64) -> Tokens {
 
 /// Runs the rounds of a claim with one other member.
 fn claim(asker: &mut Tokens, other: &mut Tokens) -> Verdict {
-    let has_copies = !asker.is_absent(0);
-    asker.begin_claim(&[0], has_copies);
+    let subject = match asker.slots[0].token {
+        Token::Absent => Subject::Lacking,
+        Token::Orphaned => COPIES,
+        _ => Subject::Doubted,
+    };
+    asker.begin_claim(&[0], subject);
     loop {
         let question = asker.begin_round(0);
         asker.on_answer(other.own, &other.on_question(asker.own, &question, 0).unwrap());
@@ -244,14 +251,14 @@ fn of_two_copies_without_a_receiver_the_newer_one_resumes() {
         assert_eq!(claim(&mut Tokens::new(id(0), 1), &mut older), Verdict::Undecided);
         assert_eq!(claim(&mut older, &mut newer), Verdict::Decided { found: vec![0] });
         assert_eq!(claim(&mut newer, &mut older), Verdict::Decided { found: vec![] });
-        assert_eq!((older.count(), newer.enter(0)), (0, Access::Granted));
+        assert_eq!((older.count(), newer.access(0)), (0, Access::Granted));
     }
 }
 
 #[test]
 fn a_token_that_passes_a_member_between_the_rounds_is_not_made_again() {
     let mut asker = Tokens::new(id(1), 1);
-    asker.begin_claim(&[0], false);
+    asker.begin_claim(&[0], Subject::Lacking);
     for (generations, expected) in
         [(0, Verdict::Again), (2, Verdict::Again), (2, Verdict::Decided { found: vec![] })]
     {
@@ -273,19 +280,19 @@ fn a_leaving_member_takes_and_makes_no_token() {
 #[test]
 fn a_partition_is_frozen_only_after_its_handlers_and_starts_no_further_ones() {
     let mut tokens = holder(1, 1);
-    assert_eq!(tokens.enter(0), Access::Granted);
-    assert_eq!((tokens.freeze(0), tokens.enter(0)), (Freeze::Closing, Access::Moving));
+    tokens.enter(0);
+    assert_eq!((tokens.freeze(0), tokens.access(0)), (Freeze::Closing, Access::Moving));
     assert!(tokens.exit(0));
-    assert_eq!((tokens.freeze(0), tokens.enter(0)), (Freeze::Frozen, Access::Moving));
+    assert_eq!((tokens.freeze(0), tokens.access(0)), (Freeze::Frozen, Access::Moving));
     tokens.settle(0, Some(id(2)));
-    assert_eq!(tokens.enter(0), Access::Absent { hint: Some(id(2)) });
+    assert_eq!(tokens.access(0), Access::Absent { hint: Some(id(2)) });
 }
 
 #[test]
 fn a_closed_member_runs_no_handler_and_offers_nothing() {
     let mut tokens = holder(1, 1);
     tokens.close();
-    assert_eq!((tokens.enter(0), tokens.freeze(0)), (Access::Moving, Freeze::Unavailable));
+    assert_eq!((tokens.access(0), tokens.freeze(0)), (Access::Moving, Freeze::Unavailable));
 }
 
 #[test]
@@ -309,13 +316,13 @@ fn a_token_that_returns_before_the_answer_to_its_offer_is_refused() {
     let mut tokens = holder(1, 1);
     tokens.freeze(0);
     assert!(tokens.on_offer(id(2), OfferId { epoch: 1, serial: 1 }, &[(0, 2)]).0.is_empty());
-    assert_eq!(tokens.enter(0), Access::Moving);
+    assert_eq!(tokens.access(0), Access::Moving);
 }
 
 #[test]
 fn a_token_that_passes_the_asker_is_not_made_again() {
     let mut asker = Tokens::new(id(1), 1);
-    asker.begin_claim(&[0], false);
+    asker.begin_claim(&[0], Subject::Lacking);
     asker.begin_round(0);
     assert_eq!(asker.end_round(0, 0), Verdict::Again);
     asker.begin_round(0);
@@ -328,7 +335,7 @@ fn a_token_that_passes_the_asker_is_not_made_again() {
 #[test]
 fn a_round_counts_only_if_the_asker_has_known_the_same_members_throughout() {
     let mut asker = Tokens::new(id(1), 1);
-    asker.begin_claim(&[0], false);
+    asker.begin_claim(&[0], Subject::Lacking);
     for (members, expected) in [(0, Verdict::Again), (1, Verdict::Undecided)] {
         asker.begin_round(0);
         assert_eq!(asker.end_round(0, members), expected);
@@ -341,8 +348,34 @@ fn the_copies_of_an_offer_stay_frozen_while_one_of_them_is_undecided() {
     tokens.on_offer(id(0), OfferId { epoch: 1, serial: 1 }, &[(0, 1), (1, 1)]);
     assert_eq!([0, 1].map(|partition| tokens.freeze(partition)), [Freeze::Frozen; 2]);
     tokens.set_orphaned(&[0, 1], true);
-    tokens.begin_claim(&[0, 1], true);
+    tokens.begin_claim(&[0, 1], COPIES);
     tokens.begin_round(0);
     tokens.on_answer(id(2), &Answer { pending: vec![1], ..Answer::default() });
     assert_eq!((tokens.end_round(1, 0), tokens.held().count()), (Verdict::Undecided, 0));
 }
+
+#[test]
+fn a_doubted_token_is_served_only_if_no_other_member_has_one() {
+    for (mut other, expected) in
+        [(Tokens::new(id(2), 1), Access::Granted), (holder(2, 1), Access::Moving)]
+    {
+        let mut tokens = holder(1, 1);
+        tokens.doubt_all();
+        assert_eq!(tokens.access(0), Access::Moving);
+        claim(&mut tokens, &mut other);
+        assert_eq!((tokens.access(0), tokens.count()), (expected, 1));
+    }
+}
+
+#[test]
+fn answers_from_before_a_pause_make_no_token() {
+    let mut asker = Tokens::new(id(1), 1);
+    asker.begin_claim(&[0], Subject::Lacking);
+    asker.begin_round(0);
+    assert_eq!(asker.end_round(0, 0), Verdict::Again);
+    asker.begin_round(0);
+    asker.doubt_all();
+    assert_eq!((asker.end_round(0, 0), asker.count()), (Verdict::Undecided, 0));
+}
+
+const COPIES: Subject = Subject::Copies { may_resume: true };

@@ -1,0 +1,79 @@
+//! What operators and tests see of shards.
+
+use rumormill::{Preset, protocol::Metadata};
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_counts_each_call_once_with_its_true_result() {
+    let node = Cluster::new(seed(1)).start("a").await.unwrap();
+    let load = async |key: String| if key == "down" { Err("down".into()) } else { Ok(0) };
+    let counters = node.shards::<usize>(placement(), load).unwrap();
+    counters.serve(async |_: &mut usize, Push(_)| Ok(0)).unwrap();
+    // The first call takes several attempts, since its token has to be made.
+    counters.call("up", Push(0)).await.unwrap();
+    counters.call("down", Push(0)).await.unwrap_err();
+    node.state().set_readiness(Readiness::Draining).unwrap();
+    wait(5 * SECOND).await;
+    counters.call("up", Push(0)).await.unwrap_err();
+    let called = &node.protocols().stats().called["push/1@lists"];
+    let errors = [(ErrorKind::NoMember, 1), (ErrorKind::Unavailable, 1)].into();
+    assert_eq!((called.ok, &called.errors), (1, &errors));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spawned_call_keeps_its_trace() {
+    tokio::task_local!(static TRACE: &'static str);
+    let inject = |metadata: &mut Metadata| _ = TRACE.try_with(|it| metadata.insert("trace", it));
+    let node = Cluster::new(seed(1)).start_with("a", |node| node.propagator(inject)).await.unwrap();
+    let counters = node.shards::<u8>(placement(), async |_key| Ok(0)).unwrap();
+    let trace_len = async |entry: Entry<u8>, Push(_)| {
+        Ok(entry.caller().unwrap().metadata().get("trace").map_or(0, str::len))
+    };
+    counters.serve_entry(trace_len).unwrap();
+    let call = TRACE.sync_scope("abc", || tokio::spawn(counters.call("k", Push(0)).into_future()));
+    assert_eq!(call.await.unwrap(), Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_has_converged_when_each_partition_is_at_its_owner() {
+    let mut cluster = Cluster::new(seed(1));
+    let mut holders = Vec::new();
+    let assert_settled = |cluster: &Cluster, holders: &[(&str, Lists)]| {
+        for (name, lists) in holders {
+            let selected = placement().among("shards/lists".parse().unwrap());
+            let node = cluster.node(name);
+            let due = rumormill::state::Ownership::of(&node.state().view(), &selected, node.id());
+            assert_eq!(lists.stats().partitions, due.my_partitions().count(), "{name}");
+        }
+    };
+    for name in ["a", "b", "c"] {
+        holders.push((name, start(&mut cluster, name).await));
+        cluster.converged().await;
+        assert_settled(&cluster, &holders);
+    }
+    cluster.crash("c").await;
+    cluster.converged().await;
+    assert_settled(&cluster, &holders[..2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_late_calls_only_until_the_members_and_clients_have_seen_it() {
+    for (cut_off, limits) in [(None, 0..4), (Some("caller"), 5..20), (Some("outside"), 5..20)] {
+        let mut cluster = Cluster::new(seed(1));
+        let lan = |node: rumormill::NodeBuilder| node.preset(Preset::Lan);
+        cluster.start_with("caller", lan).await.unwrap();
+        for name in ["a", "b"] {
+            hold(&cluster.start_with(name, lan).await.unwrap(), placement());
+        }
+        let outside = cluster.client_with("outside", lan).await.unwrap();
+        let client = outside.shard_client(placement()).unwrap();
+        for key in keys() {
+            client.call(key, Push(0)).await.unwrap();
+        }
+        cluster.partition(cut_off.as_slice());
+        let began = Instant::now();
+        cluster.leave("b").await;
+        assert!(limits.contains(&began.elapsed().as_secs()), "{cut_off:?}: {:?}", began.elapsed());
+    }
+}

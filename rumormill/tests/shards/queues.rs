@@ -1,0 +1,144 @@
+//! A slow or hot key, and the other keys beside it.
+
+use super::*;
+use crate::shards::store::Store;
+
+#[tokio::test(start_paused = true)]
+async fn a_load_outlasts_its_first_caller() {
+    let store = Store::default();
+    store.0.lock().delay = 15 * SECOND;
+    let node = Cluster::new(seed(1)).start("a").await.unwrap();
+    let rows = store.hold(&node, placement());
+    node.synced().await;
+    assert!(rows.call("k", Ask::Read).await.is_err());
+    assert_eq!((rows.call("k", Ask::Read).await, store.0.lock().loads), (Ok(vec![]), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_delays_no_move_and_its_calls_follow_the_key() {
+    let mut cluster = Cluster::new(seed(1));
+    let [slow, quick] = [Store::default(), Store::default()];
+    slow.0.lock().delay = 50 * SECOND;
+    slow.hold(&cluster.start("a").await.unwrap(), placement());
+    let client = cluster.start("caller").await.unwrap().shard_client(placement()).unwrap();
+    cluster.converged().await;
+    let calls = [1, 2].map(|number| tokio::spawn(client.call("k", Push(number)).into_future()));
+    wait(SECOND).await;
+    quick.hold(&cluster.start("b").await.unwrap(), placement());
+    cluster.node("a").state().set_readiness(Readiness::Draining).unwrap();
+    for call in calls {
+        call.await.unwrap().unwrap();
+    }
+    assert_eq!(quick.numbers("k").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hot_key_refuses_its_excess_at_once_and_delays_no_other_key() {
+    let (_cluster, _, client) = filled(&["a"]).await;
+    let mut hot = JoinSet::new();
+    for _ in 0..5000 {
+        hot.spawn(client.call("hot", Ask::Wait(1)).into_future());
+    }
+    wait(3 * SECOND).await;
+    let began = Instant::now();
+    assert_eq!(client.call("key/1", Ask::Read).await, Ok(vec![1]));
+    let error = client.call("hot", Ask::Wait(1)).await.unwrap_err();
+    assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
+    assert_eq!(error.kind(), Some(ErrorKind::Busy));
+    assert!(error.to_string().contains("the key 'hot' is busy"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_whose_handlers_take_a_third_of_the_timeout_goes_on_serving() {
+    let (_cluster, _, client) = filled(&["a"]).await;
+    let mut calls = JoinSet::new();
+    for _ in 0..120 {
+        calls.spawn(client.call("slow", Ask::Wait(3)).into_future());
+        wait(SECOND / 2).await;
+    }
+    let errors = Vec::from_iter(calls.join_all().await.into_iter().filter_map(Result::err));
+    assert!(errors.len() <= 100, "{} calls have failed", errors.len());
+    assert!(errors.iter().all(|error| error.kind() == Some(ErrorKind::Busy)), "{errors:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_busy_partitions_delay_no_other_one() {
+    let (mut cluster, holders, client) = filled(&["a"]).await;
+    let table = cluster.node("a").owners(placement()).current();
+    let busy = Vec::from_iter(keys().filter(|key| table.partition(key) < 40));
+    let call = |key| client.call(key, Ask::Wait(60)).timeout(99 * SECOND).into_future();
+    let _calls: JoinSet<_> = busy.iter().map(call).collect();
+    start(&mut cluster, "b").await;
+    cluster.node("a").state().set_readiness(Readiness::Draining).unwrap();
+    wait(5 * SECOND).await;
+    assert_eq!(holders[0].stats().keys, busy.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_visit_returns_idle_keys_first_and_says_whether_it_is_complete() {
+    let (mut cluster, holders, client) = filled(&["a"]).await;
+    let busy = holders[0].visit().next().await.unwrap().key().to_owned();
+    let _call = tokio::spawn(client.call(&busy, Ask::Wait(5)).into_future());
+    wait(SECOND).await;
+    let began = Instant::now();
+    let mut visit = holders[0].visit();
+    for _ in 0..99 {
+        visit.next().await.unwrap();
+    }
+    assert_eq!((began.elapsed(), visit.is_complete()), (Duration::ZERO, false));
+    assert_eq!(visit.next().await.unwrap().key(), busy);
+    assert!(visit.next().await.is_none() && visit.is_complete());
+
+    let mut visit = holders[0].visit();
+    cluster.leave("a").await;
+    assert!(visit.next().await.is_none() && !visit.is_complete());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_has_missed_a_restart_follows_no_hint_to_the_old_process() {
+    for seed in (1..=10).map(seed) {
+        let mut cluster = Cluster::new(seed).with_transports(rumormill::testing::Transports::Both);
+        let lan = |node: rumormill::NodeBuilder| node.preset(rumormill::Preset::Lan);
+        for name in ["a", "b"] {
+            hold(&cluster.start_with(name, lan).await.unwrap(), placement());
+        }
+        let caller = cluster.start_with("caller", lan).await.unwrap();
+        let client = caller.shard_client(placement()).unwrap();
+        wait(5 * SECOND + Duration::from_millis(seed % 10 * 137)).await;
+        let node = cluster.node("b").clone();
+        let leave = tokio::spawn(async move { node.leave().await });
+        // The caller is cut off shortly before the end of the leave, and misses the restart.
+        wait(Duration::from_millis(2700)).await;
+        cluster.partition(&["caller"]);
+        leave.await.unwrap();
+        hold(&cluster.start_with("b", lan).await.unwrap(), placement());
+        let mut calls = JoinSet::new();
+        for key in keys().take(22) {
+            calls.spawn(client.call(key, Push(0)).into_future());
+            wait(SECOND / 10).await;
+        }
+        cluster.heal();
+        assert_eq!(calls.join_all().await.into_iter().find(Result::is_err), None, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_go_to_a_leaving_holder_and_not_to_its_silent_heir() {
+    let mut cluster = Cluster::new(seed(1));
+    let mut holders = Vec::new();
+    for name in ["leaver", "silent", "stayer"] {
+        let node = cluster.start_with(name, |node| node.preset(rumormill::Preset::Lan));
+        holders.push(hold(&node.await.unwrap(), placement()));
+    }
+    cluster.converged().await;
+    let leaver = cluster.node("leaver").clone();
+    let table = rumormill::state::Ownership::of(&leaver.state().view(), &placement(), leaver.id());
+    let own = Vec::from_iter(keys().filter(|key| table.owner(key) == Some(leaver.id())));
+    cluster.power_off("silent").await;
+    let _leave = tokio::spawn(async move { leaver.leave().await });
+    wait(2 * SECOND).await;
+    assert!(!own.is_empty());
+    for key in own {
+        assert_eq!(holders[2].call(key, Push(0)).await, Ok(1));
+    }
+}

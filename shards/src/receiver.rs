@@ -1,0 +1,112 @@
+//! Receives the offers of other members.
+//!
+//! The receiver reports that it has an offer, and takes it only when the sender then ends its stream. So a sender that
+//! has not got that far knows that its keys were not served, even if the receiver fails.
+
+use std::{collections::BTreeMap, io, mem::take, sync::Arc};
+
+use bytes::Bytes;
+use rumormill_protocol::{Codec, Protocol, Stream};
+use rumormill_transport_api::{NodeId, excerpt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tracing::debug;
+
+use crate::{
+    copies::take_over,
+    hand_over::MAX_BATCHES,
+    holder::{Holder, without_panic},
+    shards::Value,
+    wire::{Offered, Version, decode_offer, encode_taken},
+};
+
+/// Keeps an offer in the table while its sender may give the keys up.
+struct Arrival<'a, T>(&'a Holder<T>, NodeId);
+
+/// Returns a protocol that takes the offers of other members.
+pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>, version: Version) -> Protocol {
+    let handler = move |holder: Arc<Holder<T>>, stream: Stream| async move {
+        if let Err(error) = receive(&holder, version, stream).await {
+            debug!(placement = &*holder.name, %error, "an offer has got no answer");
+        }
+    };
+    Protocol::streams(&version.protocol_name(&holder.name), holder.clone(), handler)
+        .concurrency(MAX_BATCHES)
+}
+
+/// Returns the unsaved keys that were arriving when the node ended without a leave.
+pub(crate) fn cut_off<T: Value>(holder: &Holder<T>) -> Vec<(String, T)> {
+    let offers = take(&mut holder.table.lock().arriving);
+    let offers = offers.values().filter_map(|offer| decode_offer(offer, Version::WithNotes));
+    let unsaved = offers.flat_map(|(_, offered)| offered).filter(|offered| !offered.is_saved());
+    let keys = unsaved.flat_map(|offered| offered.keys).filter_map(|it| decode(it).ok());
+    keys.map(|(key, value)| (key.into(), value)).collect()
+}
+
+async fn receive<T: Value>(
+    holder: &Arc<Holder<T>>,
+    version: Version,
+    mut stream: Stream,
+) -> io::Result<()> {
+    let len = if version == Version::Plain { u64::MAX } else { stream.read_u64().await? };
+    let mut offer = Vec::new();
+    (&mut stream).take(len).read_to_end(&mut offer).await?;
+    let offer = Bytes::from(offer);
+    let (head, offered) =
+        decode_offer(&offer, version).ok_or_else(|| io::Error::other("it is malformed"))?;
+    // An earlier start of this node may have taken the offer, and passed it on.
+    if holder.epoch_of(holder.own) != Some(head.receiver_epoch)
+        || head.partitions != holder.partitions
+    {
+        return Err(io::Error::other("it is meant for another start of this node"));
+    }
+    if version == Version::WithNotes {
+        let _arrival = Arrival::new(holder, stream.peer(), offer.clone());
+        stream.write_u8(0).await?;
+        stream.flush().await?;
+        if stream.read(&mut [0]).await? > 0 {
+            return Err(io::Error::other("it is longer than it has said"));
+        }
+    }
+    let mut problem = String::new();
+    let mut decoded = BTreeMap::new();
+    for offered in offered {
+        let is_saved = offered.is_saved();
+        let Offered { partition, generation, notes, keys } = offered;
+        // A value that the store has can be loaded instead.
+        match keys.into_iter().map(decode).filter(|value| value.is_ok() || !is_saved).collect() {
+            Ok(keys) => {
+                decoded.insert(partition, Offered { partition, generation, notes, keys });
+            }
+            Err(error) => problem = error,
+        }
+    }
+    let taken = take_over(holder, stream.peer(), head.id, decoded).await;
+    stream.write_all(&encode_taken(&taken, &problem)).await?;
+    stream.shutdown().await
+}
+
+fn decode<'a, T: Value>((key, value): (&'a str, &[u8])) -> Result<(&'a str, T), String> {
+    match without_panic(|| Codec::default().decode(value)).and_then(|value| Ok(value?)) {
+        Ok(value) => Ok((key, value)),
+        Err(error) => Err(format!("it cannot decode the value of '{}': {error}", excerpt(key))),
+    }
+}
+
+impl<'a, T> Arrival<'a, T> {
+    fn new(holder: &'a Holder<T>, from: NodeId, offer: Bytes) -> Self {
+        let mut table = holder.table.lock();
+        // A leaving member refuses the offer, so its sender keeps the keys.
+        if table.tokens.is_running() {
+            table.arriving.insert(from, offer);
+        }
+        Self(holder, from)
+    }
+}
+
+impl<T> Drop for Arrival<'_, T> {
+    fn drop(&mut self) {
+        if !self.0.closed.is_set() {
+            self.0.table.lock().arriving.remove(&self.1);
+        }
+    }
+}
