@@ -94,6 +94,7 @@ impl Page {
             let age = self.style.age(incident.age_seconds);
             self.push(&escape(&incident.what), &format!("{age} ago: {}", incident.reason));
         }
+        self.push_shards(status);
         self.push_messages(status);
         self.push_losses(status);
         self.push_refusals(status);
@@ -151,6 +152,21 @@ impl Page {
         let hint = (!status.fallbacks.is_empty())
             .then(|| "`rumormill ping --all` tests the routes".into());
         self.push_all("routes", texts.chain(hint));
+    }
+
+    /// Adds a line for each placement of which the node holds shards.
+    fn push_shards(&mut self, status: &Status) {
+        let texts = status.shards.iter().map(|(placement, counts)| {
+            let keys = self.counted(counts.keys, "key");
+            let partitions = self.counted(counts.partitions, "partition");
+            let failures = match counts.failed_saves {
+                0 => String::new(),
+                count => format!("; {}", self.counted(count, "failed save")),
+            };
+            format!("{}: {keys} in {partitions}{failures}", escape(placement))
+        });
+        let texts: Vec<_> = texts.collect();
+        self.push_all("shards", texts);
     }
 
     /// Adds the secrets of the node, and which issuers the tickets of the members are from.
@@ -400,6 +416,16 @@ mod tests {
         ] {
             assert!(lines.contains(&expected.into()), "{lines:#?}");
         }
+    }
+
+    #[test]
+    fn each_placement_of_shards_has_a_line() {
+        let status = json!({ "shards": { "carts": { "keys": 1, "partitions": 64 },
+            "rooms": { "keys": 7, "partitions": 2, "failed_saves": 3 } } });
+        let lines = page(&status, &json!({}), Style::Pipe).join("\n");
+        let expected = "shards     carts: 1 key in 64 partitions\n           \
+            rooms: 7 keys in 2 partitions; 3 failed saves";
+        assert!(lines.contains(expected), "{lines}");
     }
 
     #[test]

@@ -66,6 +66,10 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         issuers: node.core().admitter.count_by_issuer(&live),
         permissive: operator.settings().admission.permissive,
         rumors_lost: metrics.gossip.rumors_lost,
+        #[cfg(feature = "typed")]
+        shards: node.shard_stats().into_iter().map(shard_counts).collect(),
+        #[cfg(not(feature = "typed"))]
+        shards: BTreeMap::new(),
         joining: looking.is_some() || node.core().join_status.misses_cluster(&others),
         looking,
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
@@ -83,6 +87,16 @@ pub(super) fn join_attempt(attempt: &JoinAttempt) -> json::JoinAttempt {
         reason: attempt.outcome.as_ref().err().map(|it| hide_passwords(it).into()),
         at: attempt.at.into(),
     }
+}
+
+#[cfg(feature = "typed")]
+fn shard_counts((name, stats): (String, rumormill_shards::Stats)) -> (String, json::ShardCounts) {
+    let counts = json::ShardCounts {
+        keys: stats.keys as u64,
+        partitions: stats.partitions as u64,
+        failed_saves: stats.failed_saves,
+    };
+    (name, counts)
 }
 
 fn source(status: SourceStatus) -> json::Source {

@@ -68,6 +68,9 @@ pub struct Status {
     pub refusals: Vec<Refusal>,
     /// Rumors that were reported in gaps.
     pub rumors_lost: u64,
+    /// The shards that the node holds, by placement. The field is missing if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub shards: BTreeMap<String, ShardCounts>,
     /// Whether the node tries to join its cluster, and has not succeeded. The field is missing otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joining: bool,
@@ -111,6 +114,19 @@ pub struct Incident {
     pub reason: String,
     /// The time since the node has noticed it; 0 in an event.
     pub age_seconds: f64,
+}
+
+/// What a node holds of the shards of one placement.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ShardCounts {
+    /// The keys in its memory.
+    pub keys: u64,
+    /// The partitions that it holds, including empty ones.
+    pub partitions: u64,
+    /// The saves that have failed since the node has started.
+    pub failed_saves: u64,
 }
 
 /// The messages of one class since the node has started.
