@@ -141,6 +141,25 @@ groups:
           summary: "{{ $labels.instance }} has refused its new configuration."
           description: "It runs with the former one, since the new one is invalid or needs a restart. `rumormill reload --dry-run` and its log say what is wrong."
 
+      # With `save`, the store has the keys, and only the calls that were running have failed.
+      - alert: RumormillShardsLost
+        expr: increase(rumormill_shard_losses_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A holder of the shards {{ $labels.placement }} has ended without handing its keys over."
+          description: "Changes that were not saved are lost. The log of {{ $labels.instance }} names the member. If it was killed during its leave, raise the grace period of its supervisor."
+
+      # One failed save is usual after a split, when the store refuses an old version.
+      - alert: RumormillShardSavesFailing
+        expr: sum without (result) (increase(rumormill_shard_saves_total{result="failed"}[2m])) > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot save keys of the shards {{ $labels.placement }}."
+          description: "Calls that change those keys fail. Its log has the error of the store."
+
   - name: rumormill-broker
     rules:
       - alert: RumormillBrokerRefusesConns

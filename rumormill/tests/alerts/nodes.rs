@@ -444,4 +444,37 @@ async fn a_source_raises_an_alert_if_it_keeps_failing() {
     fleet.recording.assert_alerts(&[("RumormillSourceFailing", "b")]);
 }
 
+#[cfg(feature = "typed")]
+#[tokio::test(start_paused = true)]
+async fn shards_raise_alerts_for_a_crash_and_for_failing_saves_but_not_for_a_leave() {
+    let mut fleet = Fleet::of(&["a", "b", "c"]).await;
+    let hold = |host| {
+        let placement = rumormill::Placement::new("counters").partitions(1);
+        fleet.node(host).shards::<u8>(placement, async |_key| Ok(0)).unwrap()
+    };
+    let [counters, ..] = ["a", "b", "c"].map(hold);
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Touch;
+    impl rumormill::Call for Touch {
+        const NAME: &str = "touch/1";
+        type Reply = ();
+        type Error = rumormill::Never;
+    }
+    counters.serve(async |_: &mut u8, Touch| Ok(())).unwrap();
+    counters.save(async |_key, _counter| Err("the database is down".into()));
+    fleet.pass(60).await;
+    fleet.leave("b").await;
+    fleet.start("b", |builder| builder).await;
+    fleet.pass(60).await;
+    fleet.recording.assert_alerts(&[]);
+    fleet.crash("c").await;
+    fleet.start("c", |builder| builder).await;
+    for _ in 0..10 {
+        fleet.pass(30).await;
+        counters.call("k", Touch).await.unwrap_err();
+    }
+    let expected = [("RumormillShardsLost", "a"), ("RumormillShardSavesFailing", "a")];
+    fleet.recording.assert_alerts(&expected);
+}
+
 const SECOND: Duration = Duration::from_secs(1);
