@@ -69,6 +69,16 @@ class Templates(Case):
                 probe = spec["template"]["spec"]["containers"][0]["readinessProbe"]
                 self.assertEqual(probe.get("initialDelaySeconds"), delay)
 
+    def test_the_grace_period_follows_the_deadline_of_a_leave(self) -> None:
+        cases: list[tuple[Object, int]] = [
+            ({}, 35),
+            ({"leave.deadline": "2s"}, 35),
+            ({"leave.deadline": "90500ms"}, 101),
+            ({"leave": {"deadline": "2 min 30s"}}, 160),
+        ]
+        for settings, seconds in cases:
+            self.assertEqual(self.pod({"settings": settings})["spec"]["terminationGracePeriodSeconds"], seconds)
+
     def test_numbers_keep_their_digits(self) -> None:
         objects = {item["kind"]: item for item in self.render({"image": {"tag": 1234567}, "cluster": 20261227})}
         image = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["image"]

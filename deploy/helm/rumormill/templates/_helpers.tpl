@@ -38,6 +38,19 @@ metadata:
 {{ include "rumormill.text" .Values.cluster | default (include "rumormill.name" .) }}
 {{- end }}
 
+{{/* leave.deadline in whole seconds, and at least its default for a node with shards. */}}
+{{- define "rumormill.leaveSeconds" -}}
+{{- $deadline := include "rumormill.arguments" . | regexFind `--set=leave\.deadline=.*` | lower }}
+{{- $factors := dict "d" 86400000 "h" 3600000 "m" 60000 "s" 1000 }}
+{{- $millis := 0 }}
+{{- range regexFindAll `[0-9]+ *[a-z]+` $deadline -1 }}
+{{- $unit := regexFind `[a-z]+` . }}
+{{- $factor := eq $unit "ms" | ternary 1 (get $factors (substr 0 1 $unit)) }}
+{{- $millis = add $millis (mul (regexFind `[0-9]+` . | atoi) $factor) }}
+{{- end }}
+{{- max 25 (div (add $millis 999) 1000) }}
+{{- end }}
+
 {{/* The arguments for all settings. */}}
 {{- define "rumormill.arguments" -}}
 {{- include "rumormill.settings" (dict "key" "" "value" .Values.settings "known" (.Files.Lines "keys.txt")) }}

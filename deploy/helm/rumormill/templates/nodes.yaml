@@ -28,7 +28,7 @@ spec:
       serviceAccountName: {{ include "rumormill.name" $ | quote }}
       enableServiceLinks: false
       # The time to drain, and more than leave.deadline.
-      terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
+      terminationGracePeriodSeconds: {{ add .Values.drainSeconds (include "rumormill.leaveSeconds" .) 5 }}
       securityContext:
         {{- range $key, $value := .Values.podSecurityContext }}
         {{- if not (kindIs "invalid" $value) }}
