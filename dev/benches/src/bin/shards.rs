@@ -1,9 +1,10 @@
-//! Calls to shards, and `owners.call` to a map behind a lock.
+//! Calls to shards, and `owners.call` to a map behind a lock. Then changes of one key that is saved.
 
 use std::{
     collections::HashMap,
     process::ExitCode,
     sync::{Arc, Mutex},
+    thread,
     time::Duration,
 };
 
@@ -18,7 +19,7 @@ use rumormill_benches::{
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::Runtime,
-    task::JoinSet,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, timeout},
 };
 
@@ -84,15 +85,41 @@ async fn print_table(count: usize, time: Duration) -> Outcome {
         let ratio = rounds.ratio_cell(SHARDS, OWNERS, f64::clone);
         print_row(&format!("{callers} | {shards} | {owners} | {ratio}"))?;
     }
+
+    let saved = caller.shard_client(Placement::new("saved"))?;
+    saved.call("key", Increment).await?;
+    print_head("callers of one key | saved changes/s | ÷ writes/s of the store")?;
+    for callers in [1, 8, 64] {
+        let mut rounds = Rounds::default();
+        for _ in 0..count {
+            let write = async |_: String| Ok(u64::from(write_to_store().await.is_ok()));
+            rounds.add(STORE, rate(1, time, move |key| write(key.into())).await?);
+            let saved = saved.clone();
+            rounds.add(SHARDS, rate(callers, time, move |_| saved.call("key", Increment)).await?);
+        }
+        let changes = two_digits(rounds.median(SHARDS, f64::clone));
+        let ratio = rounds.ratio_cell(SHARDS, STORE, f64::clone);
+        print_row(&format!("{callers} | {changes} | {ratio}"))?;
+    }
     Ok(())
 }
 
+/// A timer of tokio would take up to twice as long.
+async fn write_to_store() -> Result<(), tokio::task::JoinError> {
+    spawn_blocking(|| thread::sleep(WRITE_TIME)).await
+}
+
 fn hold(node: &Node) -> Outcome {
-    let counters = node.shards::<u64>(Placement::new("counters"), async |_key| Ok(0))?;
-    counters.serve(async |count: &mut u64, Increment| {
-        *count += 1;
-        Ok(*count)
-    })?;
+    for name in ["counters", "saved"] {
+        let counters = node.shards::<u64>(Placement::new(name), async |_key| Ok(0))?;
+        if name == "saved" {
+            counters.save(async |_key, _count| Ok(write_to_store().await?));
+        }
+        counters.serve(async |count: &mut u64, Increment| {
+            *count += 1;
+            Ok(*count)
+        })?;
+    }
     let increment = async |map: Arc<Mutex<HashMap<String, u64>>>, _, IncrementKey(key)| {
         let mut map = map.lock().expect("no handler panics");
         Ok(*map.entry(key).and_modify(|count| *count += 1).or_insert(1))
@@ -129,6 +156,8 @@ where
 
 const OWNERS: &str = "owners";
 const SHARDS: &str = "shards";
+const STORE: &str = "store";
+const WRITE_TIME: Duration = Duration::from_millis(1);
 const KEYS: usize = 10_000;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
