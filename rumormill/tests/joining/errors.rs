@@ -2,7 +2,8 @@
 
 use rumormill::{node::NotReady, state::SharedError};
 
-use super::{first_node::Highest, *};
+use super::first_node::Highest;
+use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn each_error_says_that_the_node_has_not_joined_and_why() {
