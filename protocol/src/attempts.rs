@@ -48,6 +48,12 @@ impl Protocols {
     pub fn serves(&self, name: &str) -> bool {
         self.0.service(name).is_some()
     }
+
+    /// Whether anything has arrived from a peer after this time.
+    pub fn has_heard(&self, peer: NodeId, since: Instant) -> bool {
+        let ago = || self.0.endpoint.upgrade()?.peer_status(peer)?.last_heard;
+        ago().is_some_and(|ago| ago < since.elapsed())
+    }
 }
 
 impl Attempts {

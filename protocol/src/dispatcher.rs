@@ -52,7 +52,7 @@ use crate::{
 pub(crate) struct Dispatcher {
     pub(crate) node: NodeId,
     /// Weak, so that handles of protocols do not keep a node running.
-    endpoint: Weak<Endpoint>,
+    pub(crate) endpoint: Weak<Endpoint>,
     this: Weak<Self>,
     /// The length to which a request or a reply may expand.
     pub(crate) max_message: usize,

@@ -119,9 +119,14 @@ impl<C: Call> ShardCall<C> {
         loop {
             let owner = client.owners.current().owner(&*self.key);
             // A draining holder still has the key, or knows where it is. The new owner may have died unnoticed, and a
-            // call to it would then fail as if it had run.
+            // call to it would then fail as if it had run. But an owner that has been heard since goes first, because
+            // a drained host may be switched off.
+            let is_alive = |since| {
+                owner.is_some_and(|it| it == client.own || client.protocols.has_heard(it, since))
+            };
             let former = client.owners.draining_owner(&self.key, &client.tag);
-            let mut next = former.filter(|_| !is_lost).or(owner);
+            let former = former.filter(|(_, since)| !is_lost && !is_alive(*since));
+            let mut next = former.map(|(former, _)| former).or(owner);
             let mut tried = Vec::new();
             // A call to a failed member would wait for its dial, even after the key has got another owner. And one
             // without the tag is about to end or has restarted, so a call to it could fail as if it had run.

@@ -115,8 +115,9 @@ impl Owners {
     }
 
     /// Returns the member that has owned a key until it began to drain, if that was lately and it still has this tag.
+    /// Also returns when it lost the key.
     #[doc(hidden)]
-    pub fn draining_owner(&self, key: &str, tag: &str) -> Option<NodeId> {
+    pub fn draining_owner(&self, key: &str, tag: &str) -> Option<(NodeId, Instant)> {
         let Latest { former, view, .. } = &*self.table.latest;
         let is_draining = |(candidate, since): &&(Candidate, Instant)| {
             view.read().get(candidate.node).is_some_and(|member| {
@@ -125,14 +126,14 @@ impl Owners {
                     && since.elapsed() < FORMER_TIME
             })
         };
-        let draining =
-            Vec::from_iter(former.read().iter().filter(is_draining).map(|it| it.0.clone()));
+        let (draining, times): (Vec<_>, Vec<_>) =
+            former.read().iter().filter(is_draining).cloned().unzip();
         if draining.is_empty() {
             return None;
         }
         let candidates = [&draining, self.current().candidates()].concat();
         let owner = *self.table.placement.locate(key.as_bytes(), &candidates).1.first()?;
-        draining.iter().any(|candidate| candidate.node == owner).then_some(owner)
+        draining.iter().position(|candidate| candidate.node == owner).map(|at| (owner, times[at]))
     }
 
     /// Calls the first owner of a key, or the next of its [replicas](Placement::replicas) if that one fails

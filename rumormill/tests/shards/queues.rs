@@ -142,3 +142,13 @@ async fn calls_go_to_a_leaving_holder_and_not_to_its_silent_heir() {
         assert_eq!(holders[2].call(key, Push(0)).await, Ok(1));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_call_fails_when_a_drained_holder_is_switched_off() {
+    let (mut cluster, holders, client) = filled(&["a", "b", "drained"]).await;
+    cluster.node("drained").state().set_readiness(Readiness::Draining).unwrap();
+    wait(10 * SECOND).await;
+    assert_eq!(holders[2].stats().partitions, 0);
+    cluster.power_off("drained").await;
+    assert_eq!(kept(&client).await, 100);
+}
