@@ -8,7 +8,11 @@ use std::{
 };
 
 use rumormill_protocol::Caller;
-use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    task::coop::consume_budget,
+    time::Instant,
+};
 
 use crate::{
     holder::Holder,
@@ -31,6 +35,8 @@ pub struct Entry<T> {
     call: Option<(Caller, &'static str)>,
     /// Releases the reply, if there is a store.
     reply: Option<oneshot::Sender<Saved>>,
+    /// Limits the saves of the visit that has returned this.
+    visit_saves: Option<Arc<Semaphore>>,
 }
 
 /// The keys that a member holds, one at a time. [`Shards::visit`](crate::Shards::visit) returns it.
@@ -43,6 +49,7 @@ pub struct Visit<T> {
     /// The keys that were in use when their time came.
     busy: Vec<(u32, Arc<str>)>,
     has_missed: bool,
+    saves: Arc<Semaphore>,
 }
 
 impl<T> Entry<T> {
@@ -56,7 +63,8 @@ impl<T> Entry<T> {
     ) -> (Self, Option<oneshot::Receiver<Saved>>) {
         let value = lease.cell.state.lock().lend();
         let (reply, saved) = has_store.then(oneshot::channel).unzip();
-        (Self { value, is_changed: false, lease: Some(lease), began, call, reply }, saved)
+        let lease = Some(lease);
+        (Self { value, is_changed: false, lease, began, call, reply, visit_saves: None }, saved)
     }
 
     /// The key.
@@ -104,7 +112,10 @@ impl<T> Drop for Entry<T> {
             return reply.send(Ok(())).unwrap_or_default();
         }
         let due = now + self.caller().map_or(Duration::ZERO, |caller| caller.time_left() / 4);
-        let round = state.round.get_or_insert_with(|| Box::new(Round { due, replies: Vec::new() }));
+        let round = state.round.get_or_insert_with(|| {
+            let _permit = self.visit_saves.take().and_then(|it| it.try_acquire_owned().ok());
+            Box::new(Round { due, replies: Vec::new(), _permit })
+        });
         round.due = round.due.min(due);
         round.replies.push(reply);
         // After a removal, the next call would load the old row. And one more handler like this may make the round late.
@@ -126,12 +137,15 @@ impl<T> Visit<T> {
         let partitions = Vec::from_iter(table.tokens.held());
         let has_missed = partitions.len() < table.tokens.count();
         drop(table);
-        Self { holder, partitions, keys: Vec::new(), busy: Vec::new(), has_missed }
+        let saves = Arc::new(Semaphore::new(MAX_VISIT_SAVES));
+        Self { holder, partitions, keys: Vec::new(), busy: Vec::new(), has_missed, saves }
     }
 
     /// Waits for the next key. Idle keys come first, and those that were in use follow. Keys that arrive or are loaded
-    /// during the visit may be left out. Cancel-safe.
+    /// during the visit may be left out. It also waits while 64 keys that it has returned are being saved. Cancel-safe.
     pub async fn next(&mut self) -> Option<Entry<T>> {
+        // An entry takes its permit only when it is dropped, so the program may keep any number of them.
+        drop(self.saves.acquire().await);
         loop {
             consume_budget().await;
             let lease = if let Some((partition, key)) = self.keys.pop() {
@@ -169,7 +183,9 @@ impl<T> Visit<T> {
                     continue;
                 }
             };
-            return Some(Entry::new(lease, has_store, None, now).0);
+            let mut entry = Entry::new(lease, has_store, None, now).0;
+            entry.visit_saves = Some(self.saves.clone());
+            return Some(entry);
         }
     }
 
@@ -207,5 +223,7 @@ impl<T> fmt::Debug for Visit<T> {
     }
 }
 
+/// The saves of one visit that run at a time. More would crowd the loads and saves of calls out of the store.
+const MAX_VISIT_SAVES: usize = 64;
 const HAS_VALUE: &str = "invariant: an entry has a value until it is removed";
 const HAS_LEASE: &str = "invariant: an entry has a lease until it is dropped";

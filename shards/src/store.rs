@@ -9,7 +9,7 @@ use rumormill_primitives::task::boxed;
 use rumormill_protocol::Codec;
 use rumormill_transport_api::{excerpt, with_causes};
 use tokio::{
-    sync::oneshot,
+    sync::{OwnedSemaphorePermit, oneshot},
     task::{JoinSet, coop::consume_budget},
     time::{Instant, sleep_until, timeout},
 };
@@ -29,6 +29,8 @@ pub(crate) struct Round {
     /// When the save has to begin, even if further calls are queued.
     pub(crate) due: Instant,
     pub(crate) replies: Vec<oneshot::Sender<Saved>>,
+    /// Counts the save for the visit that has caused it.
+    pub(crate) _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The result of a save, with the text of its error.

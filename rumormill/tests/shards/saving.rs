@@ -28,6 +28,23 @@ async fn a_change_is_saved_before_its_reply_and_a_read_is_not_saved() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_visit_that_changes_many_keys_waits_for_their_saves() {
+    let (_cluster, store, rows) = holder().await;
+    for key in keys() {
+        rows.call(key, Ask::Read).await.unwrap();
+    }
+    store.0.lock().delay = SECOND;
+    let began = Instant::now();
+    let mut visit = rows.visit();
+    while let Some(mut row) = visit.next().await {
+        row.numbers.push(1);
+    }
+    assert_eq!(began.elapsed().as_secs(), 1);
+    wait(5 * SECOND).await;
+    assert!(keys().all(|key| store.numbers(&key) == [1]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_behind_a_removal_does_not_load_the_old_row() {
     let (_cluster, store, rows) = holder().await;
     store.0.lock().delay = SECOND;
