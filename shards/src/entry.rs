@@ -96,6 +96,8 @@ impl<T> Drop for Entry<T> {
         }
         let mut state = cell.state.lock();
         state.put_back(self.value.take());
+        // Only a visit gets such a value. A round would drop it if its one save fails, so it stays inherited.
+        let stays_inherited = state.is_inherited() && !is_removed;
         state.is_changed |= self.is_changed;
         let now = Instant::now();
         let time = now - self.began;
@@ -108,7 +110,7 @@ impl<T> Drop for Entry<T> {
         let Some(reply) = self.reply.take() else { return };
         let is_first = state.round.is_none();
         // A reader in an open round has seen its changes, so its reply waits, too.
-        if is_first && !self.is_changed {
+        if stays_inherited || (is_first && !self.is_changed) {
             return reply.send(Ok(())).unwrap_or_default();
         }
         let due = now + self.caller().map_or(Duration::ZERO, |caller| caller.time_left() / 4);

@@ -152,6 +152,32 @@ async fn values_of_a_holder_without_save_are_saved_even_if_the_store_is_down_at_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_visit_loses_no_value_of_a_holder_without_save_while_the_store_is_down() {
+    let mut cluster = Cluster::new(seed(1));
+    let store = Store::default();
+    let old = store.hold_without_save(&cluster.start("old").await.unwrap(), placement());
+    for key in keys() {
+        old.call(key, Push(1)).await.unwrap();
+    }
+    store.0.lock().fault = Some(Fault::Fails);
+    let new = store.hold(&cluster.start("new").await.unwrap(), placement());
+    cluster.leave("old").await;
+    let change_all = async {
+        let mut visit = new.visit();
+        while let Some(mut row) = visit.next().await {
+            row.numbers.push(2);
+        }
+    };
+    let recover = async {
+        wait(SECOND).await;
+        store.0.lock().fault = None;
+    };
+    tokio::join!(change_all, recover);
+    wait(10 * SECOND).await;
+    assert!(keys().all(|key| store.numbers(&key) == [1, 2]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn idle_keys_leave_memory_and_are_loaded_again() {
     let (_cluster, store, rows) = holder().await;
     rows.evict_after(60 * SECOND);
