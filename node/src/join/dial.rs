@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use rumormill_gossip::JoinError;
 use rumormill_transport_api::{
     Addr, HostPort, IpProtocol, NameLookup, NodeId, Reader, Target, Transport, Writer,
 };
@@ -34,17 +33,18 @@ impl JoinLoop {
         let tries_tcp = self.status.was_unanswered(&addr);
         async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
-            let joining = async {
-                let node = endpoint.connect_once(&addr).await?;
-                search.ask_before_join(node);
-                gossip.join_connected(node).await
-            };
-            let joined = joining.await.map_err(|error| match error {
-                JoinError::Endpoint(error) if has_tcp && is_unanswered(&error) => {
-                    Reason::OnlyTcp(error)
+            let joined = match endpoint.connect_once(&addr).await {
+                // It would send no members, and its successor may be listening long before the join times out.
+                Ok(node) if endpoint.named_sender(node).is_ok_and(|peer| peer.has_left()) => {
+                    Err(Reason::Leaving)
                 }
-                error => Reason::Join(error),
-            });
+                Ok(node) => {
+                    search.ask_before_join(node);
+                    gossip.join_connected(node).await.map_err(Reason::Join)
+                }
+                Err(error) if has_tcp && is_unanswered(&error) => Err(Reason::OnlyTcp(error)),
+                Err(error) => Err(Reason::Join(error.into())),
+            };
             (addr, joined)
         }
     }

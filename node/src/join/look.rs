@@ -6,7 +6,7 @@ use std::{
 };
 
 use rand::{RngExt, seq::SliceRandom};
-use rumormill_gossip::MemberInfo;
+use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
@@ -100,15 +100,27 @@ impl JoinLoop {
         }
         let is_unresolved = addrs.iter().any(|addr| !self.looks.resolved.contains_key(addr));
         // A name may resolve to another node now.
-        if is_thorough || is_unresolved || !self.missing_seeds(&self.gossip.members()).is_empty() {
+        if is_thorough || is_unresolved || !self.missing_seeds(&self.present_members()).is_empty() {
             self.refresh(addrs).await;
         }
-        let members = self.gossip.members();
+        let members = self.present_members();
         self.dial_some(self.missing_seeds(&members), MAX_SEEDS);
         self.dial_some(self.unknown_of_sources(is_thorough, &members), 1);
         if is_due {
             self.forget_unlisted();
         }
+    }
+
+    /// Returns the members, without those that are suspected and silent. Such a seed may have restarted with a new
+    /// key, and would not wait until its former self is reported failed.
+    fn present_members(&self) -> Vec<MemberInfo> {
+        let is_heard = |member: &MemberInfo| {
+            let silence = self.endpoint.peer_status(member.node).and_then(|it| it.last_heard);
+            silence.is_some_and(|silence| silence < MIN_SILENCE)
+        };
+        let mut members = self.gossip.members();
+        members.retain(|member| member.status() != MemberStatus::Suspected || is_heard(member));
+        members
     }
 
     /// Starts to dial up to `count` random ones of these addresses.
@@ -198,6 +210,8 @@ const LOOKERS: f64 = 8.0;
 const MAX_SEEDS: usize = 3;
 /// A node that has never joined looks in one of so many turns, which is every 2 s.
 const UNJOINED_TURNS: u32 = 4;
+/// How long a suspected member has to be silent before its address is dialled. A slow one is spared the handshakes.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a look waits for look-ups. Slower ones count for the next time.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);

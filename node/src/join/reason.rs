@@ -10,6 +10,8 @@ use rumormill_transport_api::{Addr, BareIpv6, Error as TransportError, HostPort,
 pub(super) enum Reason {
     /// The dial has failed, or the exchange of members.
     Join(JoinError),
+    /// The process at the address has left the cluster, and is about to end.
+    Leaving,
     /// The host name was not resolved.
     Lookup(Box<str>),
     /// A dial over UDP was not answered, just after the same port had accepted a TCP connection.
@@ -27,6 +29,7 @@ impl Reason {
             }
             Self::Join(JoinError::Endpoint(error)) => without_address(addr, error),
             Self::Join(error) => with_causes(error),
+            Self::Leaving => "the node there has left the cluster".into(),
             Self::Lookup(problem) => problem.to_string(),
             Self::OnlyTcp(error) => format!(
                 "{}, but its port accepts tcp; UDP may be blocked, or it may not listen with the transport {}",

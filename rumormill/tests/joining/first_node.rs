@@ -87,6 +87,27 @@ async fn a_seed_with_a_new_key_is_found_however_it_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_seed_that_leaves_and_restarts_at_once_is_found_in_the_next_turns() {
+    for size in rows([2, 3], [4, 10]) {
+        let cluster = Cluster::new(shifted(2));
+        let mut seed = start(&cluster, "seed", &[]).await;
+        let mut members = Vec::new();
+        for number in 1..size {
+            members.push(start(&cluster, &format!("n{number}"), &["seed"]).await);
+        }
+        for downtime in [0, 200, 700] {
+            pause(10 * SECOND).await;
+            seed.leave().await;
+            pause(Duration::from_millis(downtime)).await;
+            seed = start(&cluster, "seed", &[]).await;
+            let began = Instant::now();
+            assert_eq!(size_when_synced(&seed).await, size, "{downtime} ms");
+            assert!(began.elapsed() < 3 * SECOND / 2, "{size}, {downtime}: {:?}", began.elapsed());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_seed_that_is_gone_for_good_does_not_hide_one_that_restarts() {
     let cluster = Cluster::new(shifted(3));
     let mut seed = start(&cluster, "seed", &[]).await;
