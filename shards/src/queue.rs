@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// The calls that wait for one key, and how long its handlers take. It ends with the last call, and its estimates too.
 #[derive(Default)]
 pub(crate) struct Queue {
     bytes: usize,
     kinds: Vec<Kind>,
+    /// When the first call had to wait.
+    since: Option<Instant>,
 }
 
 /// A call in a [`Queue`].
@@ -33,11 +37,14 @@ impl Queue {
         len: usize,
         total: usize,
         time_left: Duration,
+        now: Instant,
     ) -> Option<Queued> {
+        // A few slow handlers say little about the next ones, so a short slowdown gets no call refused.
+        let has_lasted = now - *self.since.get_or_insert(now) >= time_left / 3;
         let wait: Duration = self.kinds.iter().map(|kind| kind.time() * kind.waiting).sum();
         // A key may take as much as is still free. So any number of hot keys leave room for another one.
         let has_room = self.bytes < MAX_QUEUED_BYTES.saturating_sub(total);
-        if !has_room || wait + self.kind(name).time() > usable(time_left) {
+        if !has_room || (has_lasted && wait + self.kind(name).time() > usable(time_left)) {
             return None;
         }
         let bytes = len + CALL_OVERHEAD;
@@ -99,8 +106,9 @@ mod tests {
         let mut fill = || {
             let mut queue = Queue::default();
             let mut count = 0;
-            while let Some(call) =
-                queue.push("a", 0, total, Duration::MAX).filter(|_| count < MAX_CALLS)
+            while let Some(call) = queue
+                .push("a", 0, total, Duration::MAX, Instant::now())
+                .filter(|_| count < MAX_CALLS)
             {
                 total += call.bytes;
                 count += 1;

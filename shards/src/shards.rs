@@ -319,7 +319,9 @@ async fn wait_in_queue<T>(
     let holder = lease.holder.clone();
     {
         let total = &mut holder.table.lock().queued_bytes;
-        lease.queued = lease.cell.state.lock().queue.push(name, len, *total, caller.time_left());
+        let now = Instant::now();
+        lease.queued =
+            lease.cell.state.lock().queue.push(name, len, *total, caller.time_left(), now);
         let Some(queued) = lease.queued else { return false };
         *total += queued.bytes;
     }

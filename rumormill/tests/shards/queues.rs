@@ -39,13 +39,25 @@ async fn a_hot_key_refuses_its_excess_at_once_and_delays_no_other_key() {
     for _ in 0..5000 {
         hot.spawn(client.call("hot", Ask::Wait(1)).into_future());
     }
-    wait(3 * SECOND).await;
+    wait(4 * SECOND).await;
     let began = Instant::now();
     assert_eq!(client.call("key/1", Ask::Read).await, Ok(vec![1]));
     let error = client.call("hot", Ask::Wait(1)).await.unwrap_err();
     assert!(began.elapsed() < SECOND / 10, "{:?}", began.elapsed());
     assert_eq!(error.kind(), Some(ErrorKind::Busy));
     assert!(error.to_string().contains("the key 'hot' is busy"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_slowdown_of_a_key_gets_no_call_refused() {
+    let (_cluster, _, client) = filled(&["a"]).await;
+    let mut calls = JoinSet::new();
+    // The first three handlers take a second, and the next ones no time.
+    for number in 0..250 {
+        calls.spawn(client.call("k", Ask::Wait((number < 3).into())).into_future());
+        wait(SECOND / 50).await;
+    }
+    assert_eq!(calls.join_all().await.into_iter().find(Result::is_err), None);
 }
 
 #[tokio::test(start_paused = true)]
