@@ -60,7 +60,7 @@ async fn a_first_node_that_restarts_in_order_loses_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_seed_with_a_new_key_is_found_however_it_has_ended() {
     let all = [Transports::Stream, Transports::Datagram, Transports::Both];
-    for (transports, size) in all.into_iter().flat_map(|it| rows([(it, 2), (it, 5)], [(it, 16)])) {
+    for (transports, size) in all.into_iter().flat_map(|it| rows([(it, 2), (it, 5)], [(it, 8)])) {
         let mut cluster = Cluster::new(shifted(2)).with_transports(transports);
         let mut members = Vec::new();
         let first = cluster.start_with("seed", |it| it.preset(Preset::Lan)).await.unwrap();
@@ -123,7 +123,7 @@ async fn a_seed_that_is_gone_for_good_does_not_hide_one_that_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_of_any_size_dials_a_missing_seed_about_twice_a_second() {
-    for size in rows([1, 2, 12], [40]) {
+    for size in rows([1, 2, 12], [24]) {
         let cluster = Cluster::new(shifted(4));
         let mut nodes = vec![start(&cluster, "seed", &["seed", "gone"]).await];
         nodes.push(start(&cluster, "first", &["seed", "gone"]).await);

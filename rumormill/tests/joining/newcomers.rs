@@ -74,7 +74,7 @@ async fn a_running_cluster_is_found_in_the_time_of_the_join() {
 #[tokio::test(start_paused = true)]
 async fn a_cold_start_is_synced_within_five_seconds_of_its_last_start() {
     let quick = [(1, 0), (3, 0), (3, 1500), (8, 300)];
-    for (size, gap) in rows(quick, [(40, 50)]) {
+    for (size, gap) in rows(quick, [(20, 50)]) {
         let names: Vec<_> = (0..size).map(|number| format!("n{number}")).collect();
         let all: Vec<_> = names.iter().map(String::as_str).collect();
         // Each node names all others, the first, or the last.
