@@ -19,6 +19,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
+    absences,
     client::{ShardClient, selector},
     error::ShardsError,
     event::{Event, Stats},
@@ -144,6 +145,7 @@ async fn run<T: Value>(stopper: StopOnDrop<T>) {
     // Tasks of their own, since they call the program, which may block.
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(report_losses(holder.clone())));
+    tasks.spawn(boxed(absences::follow(holder.clone())));
     tasks.spawn(boxed(store::evict_idle(holder.clone())));
     tasks.spawn(boxed(store::save_inherited(holder.clone())));
     tokio::select! {

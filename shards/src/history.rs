@@ -2,6 +2,9 @@
 //!
 //! A member makes a token again while its holder is away. Each key under the newer token was loaded since then, so it
 //! wins. Only the keys that were removed need a record.
+//!
+//! That does not hold for a token that the smaller side of a split has made, since the former holder has probably gone
+//! on serving the majority. Such a token counts as the oldest.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +13,7 @@ use bytes::Buf;
 /// When a token was made, and the keys that were removed since. It moves with the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
-    /// In milliseconds since 1970.
+    /// In milliseconds since 1970, or 0 if a minority has made it.
     pub(crate) made_at: u64,
     /// The hashes of those keys.
     pub(crate) removed: BTreeSet<u64>,

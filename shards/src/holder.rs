@@ -28,6 +28,7 @@ use tokio::{
 use tracing::debug;
 
 use crate::{
+    absences::Absences,
     event::{Event, Stats},
     history::History,
     key::{Cell, Lease},
@@ -90,6 +91,7 @@ pub(crate) struct Table<T> {
     pub(crate) stuck: BTreeSet<NodeId>,
     /// Whether the member has asked for the partitions that it lacks under the present owners.
     pub(crate) has_searched: bool,
+    pub(crate) absences: Absences,
     pub(crate) failed_saves: LogLimiter<()>,
     pub(crate) stats: Stats,
 }
@@ -191,6 +193,7 @@ impl<T> Table<T> {
             arriving: BTreeMap::new(),
             stuck: BTreeSet::new(),
             has_searched: false,
+            absences: Absences::default(),
             failed_saves: LogLimiter::new(1),
             stats: Stats::default(),
         }

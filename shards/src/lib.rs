@@ -32,6 +32,7 @@ mod entry;
 mod error;
 mod event;
 
+mod absences;
 mod copies;
 mod driver;
 mod hand_over;

@@ -14,6 +14,7 @@ use tokio::{
 use tracing::{debug, warn};
 
 use crate::{
+    history::History,
     holder::{Holder, tag},
     shards::Value,
     tokens::{Answer, Subject, Verdict},
@@ -107,7 +108,8 @@ impl<'a, T: Value> Search<'a, T> {
     /// Applies the verdict on a round to the keys.
     fn end_round(&self, partitions: &[u32], others: usize) -> Verdict {
         let Self { holder, subject, .. } = *self;
-        let members = digest(&holder.state.view());
+        let view = holder.state.view();
+        let members = digest(&view);
         // Declared before the lock, so that the program's values are dropped without it.
         let mut outdated = Vec::new();
         let mut table = holder.table_at(Instant::now());
@@ -120,14 +122,18 @@ impl<'a, T: Value> Search<'a, T> {
             ?verdict,
             "asked the members for tokens"
         );
+        let is_minority = table.absences.outnumber(view.len());
         for &partition in missing {
             let is_made = table.tokens.is_held(partition);
             if is_made && subject == (Subject::Copies { may_resume: true }) {
                 table.outdate(partition);
             } else if is_made || table.tokens.is_absent(partition) {
                 outdated.push(table.clear(partition));
-                if is_made {
-                    table.partitions[partition as usize].history.restart(holder.now_ms());
+                let history = &mut table.partitions[partition as usize].history;
+                if is_made && is_minority {
+                    *history = History::default();
+                } else if is_made {
+                    history.restart(holder.now_ms());
                 }
             }
         }

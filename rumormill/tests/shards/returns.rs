@@ -96,6 +96,24 @@ async fn newer_values_and_removals_stay_and_untouched_keys_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_the_smaller_side_of_a_split_has_loaded_replaces_no_value_of_the_majority() {
+    let (cluster, holders) = three(|node, _| hold(node, placement())).await;
+    for key in keys() {
+        holders[0].call(key, Push(1)).await.unwrap();
+    }
+    cluster.partition(&["c"]);
+    wait(60 * SECOND).await;
+    for key in keys() {
+        holders[2].call(key, Ask::Read).await.unwrap();
+    }
+    cluster.heal();
+    cluster.converged().await;
+    for key in keys() {
+        assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![1]), "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_returning_holder_with_a_store_serves_no_old_value() {
     for absence in [Absence::Paused, Absence::CutOff] {
         let store = Store::default();
