@@ -242,12 +242,14 @@ fn alerts_use_series_that_a_node_has() {
         for (name, labels) in selectors {
             let of_name = series.iter().filter(|line| line.split(['{', ' ']).next() == Some(name));
             let of_name: Vec<_> = of_name.collect();
-            // This node has no ticket, no certificate and no source, and so no sample of them.
-            let is_optional =
-                ["_ticket_", "_certificate_", "_source_"].iter().any(|it| name.contains(it));
+            // This node has no ticket, no certificate, no source and no shards, and so no sample of them.
+            let is_optional = ["_ticket_", "_certificate_", "_source_", "_shard_"]
+                .iter()
+                .any(|it| name.contains(it));
             let is_declared = is_optional && page.contains(&format!("# TYPE {name} "));
             assert!(is_declared || !of_name.is_empty(), "no series of {name} in {page}");
-            for (label, value) in labels {
+            // `alerts/nodes.rs` checks the labels of shards, by raising their alerts.
+            for (label, value) in labels.into_iter().filter(|_| !name.contains("_shard_")) {
                 let pair = format!("{label}=\"{value}\"");
                 assert!(of_name.iter().any(|line| line.contains(&pair)), "{name} has no {pair}");
             }
