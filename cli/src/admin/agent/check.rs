@@ -52,13 +52,17 @@ pub(in crate::admin) async fn run(args: Args) -> Result<ExitCode> {
     // The result of the last run. Each notification causes a report.
     let health = watch::Sender::new(None);
     let restarted = Notify::new();
+    let mut reporting = Box::pin(report_repeatedly(&args, health.subscribe(), &mut client));
     tokio::select! {
         biased;
         () = signals.next() => (),
-        Err(error) = report_repeatedly(&args, health.subscribe(), &mut client) => return Err(error),
+        Err(error) = &mut reporting => return Err(error),
         never = check_repeatedly(&args, &program, &health, &restarted) => match never {},
         never = follow_restarts(&args, &restarted) => match never {},
     }
+    // A healthy report that is under way would otherwise overtake the last one.
+    drop(health);
+    drop(timeout(REPORT_MARGIN, reporting).await);
     // If this fails, the last report expires.
     drop(report(&args, &client.with_deadline(REPORT_MARGIN), false).await);
     program.ended().await;
@@ -110,16 +114,15 @@ async fn follow_restarts(args: &Args, restarted: &Notify) -> Infallible {
     }
 }
 
-/// Fails if the first report is refused, since the command line has to change then.
+/// Returns when `health` is dropped. Fails if the first report is refused, since the command line has to change then.
 async fn report_repeatedly(
     args: &Args,
     mut health: watch::Receiver<Option<bool>>,
     client: &mut Client,
-) -> Result<Infallible> {
+) -> Result<()> {
     let mut has_reported = false;
     let mut logged = None;
-    loop {
-        health.changed().await.expect("invariant: the sender outlives this future");
+    while health.changed().await.is_ok() {
         let Some(is_healthy) = *health.borrow_and_update() else { continue };
         // The token may have been replaced.
         if let Ok(current) = args.admin.service_client() {
@@ -140,6 +143,7 @@ async fn report_repeatedly(
             Err(error) => return Err(error.into()),
         }
     }
+    Ok(())
 }
 
 /// Runs the program, and returns why it has failed.
