@@ -58,14 +58,14 @@ async fn an_attacker_cannot_remove_a_feature_from_a_handshake() {
     }
 }
 
-/// Clears the bit 31 in the offer of the KeyAnswer (7) or of the Confirm (8).
+/// Clears the bit 34, which is not required, in the offer of the KeyAnswer (7) or of the Confirm (8).
 fn clear_a_feature<const KIND: u8>(message: Bytes) -> Bytes {
     let mut altered = message.to_vec();
     if message[1] == KIND {
         let offer = if KIND == 7 { 72 + 41 } else { 4 + 32 };
-        let byte = &mut altered[offer + 5 + 3];
-        assert_eq!(*byte & 0xae, 0xae, "these are the features");
-        *byte &= 0x7f;
+        let byte = &mut altered[offer + 5 + 4];
+        assert_eq!(*byte & 0x07, 0x07, "these are the features");
+        *byte &= !0x04;
     }
     altered.into()
 }
