@@ -33,7 +33,7 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
             load.spawn(request_forever(caller.clone(), id, index, replies.clone()));
         }
         wait_for_replies(&replies).await?;
-        assert_eq!(caller.endpoint().peer_features(id), Some(Features::REQUIRED));
+        assert_eq!(caller.endpoint().peer_features(id), Some(Features::SUPPORTED));
 
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
