@@ -135,10 +135,13 @@ impl Member {
 
     /// Waits for the messages of all rounds that are over. Those of the topic have to be in order.
     fn check_arrivals(&self, workers: &[Worker]) -> Outcome {
-        for (worker, first) in workers.iter().zip(&self.first_rounds) {
-            let origin = worker.node.id().to_string();
-            let is_due = |line: &str| round_in(line).filter(|round| *round >= *first);
-            for round in *first..worker.rounds() {
+        let due = workers.iter().zip(&self.first_rounds);
+        let due: Vec<_> = due.map(|(it, first)| (it.node.id(), *first..it.rounds())).collect();
+        // Round by round, since each search passes the lines that are not taken yet.
+        for round in 0..due.iter().map(|(_, rounds)| rounds.end).max().unwrap_or(0) {
+            for (origin, rounds) in due.iter().filter(|(_, rounds)| rounds.contains(&round)) {
+                let origin = origin.to_string();
+                let is_due = |line: &str| round_in(line).filter(|round| *round >= rounds.start);
                 let of_origin = |line: &str| is_due(line).filter(|_| line.contains(&origin));
                 assert_eq!(self.printer.wait_for_line(&label(round), of_origin)?, round);
                 let rumor = label(round);
