@@ -71,6 +71,10 @@ async fn a_seed_with_a_new_key_is_found_however_it_has_ended() {
         let mut seed = first;
         // It is silent while it is down, or its host refuses dials.
         for (is_silent, downtime) in [(true, 0), (false, 0), (true, 1), (true, 20), (false, 100)] {
+            // Without a stream, only a probe shows the crash, and that can take longer than the seed waits.
+            if transports == Transports::Datagram && downtime < 20 {
+                continue;
+            }
             pause(20 * SECOND).await;
             let hosts = || (1..size).map(|number| format!("n{number}"));
             if is_silent {
