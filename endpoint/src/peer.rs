@@ -253,7 +253,11 @@ impl Peer {
     pub(crate) fn withdraw(&self, link: &Arc<Link>) {
         let (heard, _) = link.health();
         let window = link.lock().sent_frames.window().size();
+        let has_end_of_file = link.lock().has_end_of_file;
         let mut state = self.lock();
+        if link.delivery() == Delivery::Stream {
+            state.watch.last_end_of_file = has_end_of_file.then(Instant::now);
+        }
         state.last_heard = state.last_heard.max(Some(heard));
         state.last_used = Some(Instant::now());
         state.conns.withdraw(link, window);

@@ -517,9 +517,7 @@ impl ConnContext {
             TransportError::Cut { source: Some(source) } => source.kind() == UnexpectedEof,
             _ => matches!(error, TransportError::Closed),
         };
-        if is_end_of_file && !self.is_lossy() && self.link.state() == OPEN {
-            self.peer.on_end_of_file();
-        }
+        self.link.lock().has_end_of_file = is_end_of_file && self.link.state() == OPEN;
         close_reason(error)
     }
 }

@@ -59,6 +59,8 @@ pub(crate) struct ConnState {
     pub(crate) last_message: Instant,
     /// When a frame with more than acks was last sent or received.
     pub(crate) last_frame: Instant,
+    /// Whether the other side has shut the conn down before this one. A firewall can only reset it.
+    pub(crate) has_end_of_file: bool,
 }
 
 /// How far the transport has come with a batch.
@@ -93,6 +95,7 @@ impl ConnState {
             wakes_at: now,
             last_message: now,
             last_frame: now,
+            has_end_of_file: false,
         }
     }
 

@@ -37,7 +37,8 @@ pub struct PeerStatus {
     /// How a dial was rejected since the peer was last heard.
     #[doc(hidden)]
     pub rejection: Option<Rejection>,
-    /// How long ago the peer's side has closed a stream, as a host does for a process that ends. A reset does not count.
+    /// How long ago the peer's side has closed the last of its streams, as a host does for a process that ends. A reset
+    /// does not count.
     #[doc(hidden)]
     pub since_close: Option<Duration>,
 }
@@ -74,7 +75,10 @@ impl Peer {
         let failures = state.routes.problems().chain(state.excluded.iter().cloned()).collect();
         let drops_long_packets = state.drops_long_packets(Instant::now());
         let earlier = state.last_heard;
-        let since_close = state.watch.last_end_of_file.map(|at| at.elapsed());
+        // A running peer closes a stream, too, when another one replaces it.
+        let has_stream = links.iter().any(|link| link.delivery() == Delivery::Stream);
+        let since_close =
+            state.watch.last_end_of_file.filter(|_| !has_stream).map(|at| at.elapsed());
         drop(state);
         let health: Vec<_> = links.iter().map(|link| link.health()).collect();
         let last_heard = health.iter().map(|(heard, _)| *heard).max().max(earlier);

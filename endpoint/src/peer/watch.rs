@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Watch {
     is_watched: bool,
     last_end: Option<(StreamEnd, Instant)>,
-    /// When the other side has last shut a stream down. A firewall can only reset one.
+    /// When the last stream has ended, if the other side has shut it down.
     pub(super) last_end_of_file: Option<Instant>,
 }
 
@@ -43,10 +43,6 @@ impl Peer {
         let mut state = self.lock();
         state.watch.last_end = Some((end, Instant::now()));
         state.watch.is_watched
-    }
-
-    pub(crate) fn on_end_of_file(&self) {
-        self.lock().watch.last_end_of_file = Some(Instant::now());
     }
 
     /// Whether `link` is the stream that is kept to this peer.

@@ -70,7 +70,7 @@ fn is_silent(node: &Node, member: &MemberInfo, has_closed_last: bool) -> bool {
     member.status() != MemberStatus::Left && !has_ended
 }
 
-/// Whether a member has closed a stream about when this node last heard any of them.
+/// Whether a member has closed its last stream about when this node last heard any of them.
 fn has_closed_last(node: &Node, members: &[MemberInfo]) -> bool {
     let peers: Vec<_> =
         members.iter().filter_map(|it| node.endpoint().peer_status(it.node)).collect();
