@@ -599,6 +599,15 @@ impl Peer {
         state.conns.links().filter(|link| link.is_at(local_ips)).for_each(|link| link.abort());
     }
 
+    /// Aborts the conns on which no frame waits for an ack. They take no further message.
+    pub(crate) fn abort_settled_conns(&self) {
+        let links: Vec<_> = self.lock().conns.links().cloned().collect();
+        for link in links.iter().filter(|link| link.lock().sent_frames.is_settled()) {
+            link.abort();
+            self.withdraw(link);
+        }
+    }
+
     /// Has all conns close once the queued messages are sent.
     pub(crate) fn drain(&self) {
         let state = self.lock();

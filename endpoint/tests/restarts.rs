@@ -3,13 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes, Retry};
+use rumormill_endpoint::{Admission, Class, Config, Endpoint, Inboxes, Presence, Retry};
 use rumormill_identity::SecretKey;
 use rumormill_registry::Registry;
 use rumormill_testkit::{quick_or_full, rows};
 use rumormill_transport_api::{Addr, Context, NodeId};
-use rumormill_transport_mem::{EventKind, Network};
+use rumormill_transport_mem::{EventKind, Link, Network};
 use tokio::{
     task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until},
@@ -55,6 +56,7 @@ enum RequestKind {
 /// The peer, which replies to requests until it is killed.
 struct RunningPeer {
     bound: Addr,
+    session: u64,
     replying: JoinHandle<()>,
 }
 
@@ -68,12 +70,13 @@ impl RunningPeer {
                 Err(_) => tokio::task::yield_now().await,
             }
         };
+        let session = endpoint.session();
         let replying = tokio::spawn(async move {
             while let Some(message) = inboxes.bulk.recv().await {
                 endpoint.reply(&message, message.bytes.clone()).ok();
             }
         });
-        Self { bound, replying }
+        Self { bound, session, replying }
     }
 
     /// Drops the endpoint at any point, as a crash would.
@@ -136,6 +139,31 @@ async fn the_first_request_after_a_restart_succeeds_over_datagrams() {
         let successes = successes(DATAGRAM, Retry::default(), outage, RequestKind::Once).await;
         let restarts = restarts();
         assert!(restarts * 99 < successes * 100, "{successes} of {restarts} within {outage} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_goes_to_a_session_whose_end_a_record_has_shown() {
+    // The requests fall into each step of the handshake that the record causes.
+    for delay in (0..100).step_by(5) {
+        let network = Network::new(7);
+        network.set_default_link(Link { latency: Duration::from_millis(10), ..Link::default() });
+        let (client, _inboxes) = start(&network, 1, Retry::default());
+        let old = RunningPeer::start(&network, &DATAGRAM.parse().expect("an address")).await;
+        let at = old.bound.clone();
+        client.set_peer_addrs(peer(), vec![at.clone()]).expect("room");
+        client.set_member(peer(), Presence::Live, old.session, Bytes::new());
+        let deadline = Duration::from_secs(5);
+        client.request(peer(), "there?", deadline).await.expect("a reply");
+        pause(1000).await;
+        old.kill().await;
+
+        let new = RunningPeer::start(&network, &at).await;
+        client.set_member(peer(), Presence::Live, new.session, Bytes::new());
+        pause(delay).await;
+        let reply = client.request(peer(), "there?", deadline).await;
+        assert!(reply.is_ok(), "after {delay} ms: {reply:?}");
+        new.kill().await;
     }
 }
 
