@@ -115,10 +115,13 @@ fn unsaved<T>(holder: &Holder<T>) -> usize {
 async fn confirmations<T>(holder: &Holder<T>) {
     let tag = tag(&holder.name);
     let mut confirmed = BTreeSet::from([holder.own]);
+    let mut known_clients = BTreeSet::new();
     for failures in 0.. {
+        // In an outage, the question itself can end the conn of a client that goes on calling.
+        known_clients.extend(clients(holder));
         let view = holder.state.view();
-        let open =
-            Vec::from_iter(view.ids().chain(clients(holder)).filter(|it| !confirmed.contains(it)));
+        let callers = view.ids().chain(known_clients.iter().copied());
+        let open = Vec::from_iter(callers.filter(|it| !confirmed.contains(it)));
         if open.is_empty() {
             return;
         }

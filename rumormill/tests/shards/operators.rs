@@ -77,3 +77,32 @@ async fn a_leave_waits_for_late_calls_only_until_the_members_and_clients_have_se
         assert!(limits.contains(&began.elapsed().as_secs()), "{cut_off:?}: {:?}", began.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_a_client_whose_connection_breaks_in_a_short_outage() {
+    for seed in (1..=10).map(seed) {
+        let transports = rumormill::testing::Transports::Datagram;
+        let mut cluster = Cluster::new(seed).with_transports(transports);
+        let lan = |node: rumormill::NodeBuilder| node.preset(Preset::Lan);
+        for name in ["a", "b"] {
+            hold(&cluster.start_with(name, lan).await.unwrap(), placement());
+        }
+        let outside = cluster.client_with("outside", lan).await.unwrap();
+        let client = outside.shard_client(placement()).unwrap();
+        for key in keys().take(20) {
+            client.call(key, Push(0)).await.unwrap();
+        }
+        wait(5 * SECOND).await;
+        let leaver = cluster.node("b").clone();
+        let _leave = tokio::spawn(async move { leaver.leave().await });
+        wait(Duration::from_millis(500 + seed % 10 * 50)).await;
+        cluster.partition(&["outside"]);
+        let mut calls = JoinSet::new();
+        for key in keys().take(20) {
+            wait(Duration::from_millis(150)).await;
+            calls.spawn(client.call(key, Push(0)).into_future());
+        }
+        cluster.heal();
+        assert_eq!(calls.join_all().await.into_iter().find(Result::is_err), None, "seed {seed}");
+    }
+}
