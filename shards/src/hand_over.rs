@@ -165,7 +165,8 @@ impl<T: Value> Sender<'_, T> {
         let mut batch =
             Batch { partitions: Vec::new(), version, offer, may_be_taken: false.into() };
         let owners = holder.owners.current();
-        for &partition in ready.iter().filter(|it| owners.partition_owners(**it) == [to]) {
+        let mut due = ready.iter().copied().filter(|it| owners.partition_owners(*it) == [to]);
+        for partition in due.by_ref() {
             let freeze = holder.table_at(Instant::now()).tokens.freeze(partition);
             match freeze {
                 Freeze::Frozen => self.encode(partition, &mut batch),
@@ -176,6 +177,9 @@ impl<T: Value> Sender<'_, T> {
                 break;
             }
         }
+        // On a slow link, the partitions that do not fit would otherwise stay closed for many batches.
+        let later = BTreeSet::from_iter(due);
+        self.reopen(|partition| later.contains(partition));
         batch
     }
 

@@ -164,3 +164,37 @@ async fn no_call_fails_when_a_drained_holder_is_switched_off() {
     cluster.power_off("drained").await;
     assert_eq!(kept(&client).await, 100);
 }
+
+#[tokio::test(start_paused = true)]
+async fn busy_partitions_take_calls_while_they_wait_for_a_batch_on_a_slow_link() {
+    let mut cluster = Cluster::new(seed(1));
+    let hold = |node: &Node| {
+        let load = async |_key| Ok("x".repeat(250_000));
+        let texts = node.shards::<String>(placement(), load).unwrap();
+        let push = async |text: &mut String, Push(_)| {
+            wait(SECOND * 3 / 5).await;
+            Ok(text.len())
+        };
+        texts.serve(push).unwrap();
+        texts
+    };
+    let sender = hold(&cluster.start("a").await.unwrap());
+    cluster.converged().await;
+    let mut calls = JoinSet::new();
+    let mut receiver = None;
+    // All keys are busy most of the time, and their 25 MB take 25 s.
+    for second in 0..60 {
+        if second == 3 {
+            receiver = Some(hold(&cluster.start("b").await.unwrap()));
+            cluster.set_bandwidth("a", 1_000_000.try_into().ok());
+            cluster.node("a").state().set_readiness(Readiness::Draining).unwrap();
+        }
+        for key in keys() {
+            calls.spawn(sender.call(key, Push(0)).into_future());
+        }
+        wait(SECOND).await;
+    }
+    let errors = Vec::from_iter(calls.join_all().await.into_iter().filter_map(Result::err));
+    assert!(errors.is_empty(), "{} calls have failed: {}", errors.len(), errors[0]);
+    assert_eq!(receiver.unwrap().stats().keys, 100);
+}
