@@ -62,8 +62,8 @@ pub(crate) enum Error {
     Subscribe { topic: TopicName, source: Box<ClientError> },
     /// Standard output does not show whether its reader has taken a job. None was taken from the queue.
     #[error(
-        "{topic} is a queue, and this output does not show whether its reader has taken a job; take one \
-         with --count 1, or accept the loss of unread jobs with --ack-on-write"
+        "{topic} is a queue, and a pipe or a socket does not show whether its reader has begun a job; \
+         take one with --count 1, or accept the loss of unread jobs with --ack-on-write"
     )]
     UnknownReader { topic: TopicName },
 }

@@ -6,8 +6,6 @@ use rumormill_broker::{Client, ClientConfig, Delivery, Routing, SubscriptionEven
 use rumormill_transport_api::{excerpt, with_causes};
 use tokio::task::block_in_place;
 
-#[cfg(target_os = "linux")]
-use super::job_output::pipe::hand_over;
 use super::{
     Error,
     conn::{ConnectArgs, EventPrinter},
@@ -27,8 +25,8 @@ Prints a line for each request, and publishes the reply to its topic for replies
 connection to the broker is lost, the command connects again. It ends on a signal, after --count replies, or with exit
 code 1 when the topic has ended.
 
-A job of a queue is acked when the broker has its reply. One that needs no reply is acked as by `sub`, or
-nacked if standard output does not show whether it was read.
+A job of a queue is acked when the broker has its reply. One that needs no reply is acked when it is written to a
+terminal or a file, and nacked if standard output is a pipe or a socket.
 
 Example: rumormill reply time 'noon'
          rumormill pub time 'now?' --request 2s")]
@@ -82,15 +80,7 @@ async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
                 let text = escape(&String::from_utf8_lossy(&request.payload));
                 // A job that needs no reply is done once it has been read.
                 let is_job = requests.routing() == Routing::Queue && request.reply_to().is_none();
-                match jobs {
-                    #[cfg(target_os = "linux")]
-                    JobOutput::Pipe if is_job => {
-                        let line = format!("{text}\n");
-                        let taken = hand_over(line.as_bytes(), || requests.in_progress(&request));
-                        taken.await.map_err(|source| crate::Error::Output { source })?;
-                    }
-                    _ => block_in_place(|| output::line(text))?,
-                }
+                block_in_place(|| output::line(text))?;
                 let has_replied = reply(client, args, &request).await;
                 remaining -= u64::from(has_replied);
                 let is_done = has_replied || is_job && jobs != JobOutput::Unknown;

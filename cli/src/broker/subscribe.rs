@@ -5,10 +5,7 @@ use std::{
     io::{self, IsTerminal, Write},
     pin::pin,
     process::ExitCode,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
     task::{Poll, ready},
     time::Duration,
 };
@@ -21,13 +18,10 @@ use rumormill_broker::{
 use rumormill_primitives::{json_line, sync::Mutex};
 use serde_json::json;
 use tokio::{
-    sync::{Mutex as AsyncMutex, MutexGuard},
     task::{JoinSet, block_in_place},
     time::timeout,
 };
 
-#[cfg(target_os = "linux")]
-use super::job_output::pipe;
 use super::{
     Error,
     conn::{ConnectArgs, EventPrinter},
@@ -49,8 +43,8 @@ control characters are escaped. Gaps, and the reason why a topic has ended, go t
 broker is lost, the command connects again. It ends on a signal, after --count messages, or with exit code 1 when
 all topics have ended.
 
-A job of a queue is acked when it is written to a terminal or a file. On Linux, a pipe gets one job at a time, which is
-acked when its reader has taken it. For other pipes and for sockets, a queue needs --count 1 or --ack-on-write.
+A job of a queue is acked when it is written to a terminal or a file. A pipe or a socket does not show which
+jobs its reader has begun, so there a queue needs --count 1 or --ack-on-write.
 
 Example: rumormill sub events
          rumormill sub 'orders.*.new'
@@ -71,7 +65,7 @@ pub(crate) struct Args {
     /// Print JSON objects, one in each line
     #[arg(long)]
     json: bool,
-    /// Ack jobs when they are written to a pipe or a socket. This is faster, but loses those that are not read
+    /// Ack jobs when they are written to a pipe or a socket. Those that the reader has not begun when it ends are lost
     #[arg(long)]
     ack_on_write: bool,
     #[command(flatten)]
@@ -131,12 +125,7 @@ async fn print_messages(
         jobs => jobs,
     };
     tracing::debug!(?jobs, "standard output");
-    let shared = Arc::new(Shared {
-        remaining: Remaining(args.count.map(Mutex::new)),
-        jobs,
-        takes_turns: AtomicBool::new(false),
-        turn: AsyncMutex::new(()),
-    });
+    let shared = Arc::new(Shared { remaining: Remaining(args.count.map(Mutex::new)), jobs });
     let mut subscriptions = Vec::new();
     for topic in args.topics {
         let subscription = subscribe(client, topic, args.group.as_ref(), args.start).await?;
@@ -237,49 +226,16 @@ impl Remaining {
 struct Shared {
     remaining: Remaining,
     jobs: JobOutput,
-    /// Whether a queue is printed to a pipe. Nothing else may be written while a job is in it.
-    takes_turns: AtomicBool,
-    turn: AsyncMutex<()>,
 }
 
 impl Shared {
-    /// Returns whether the messages of a subscription are jobs that go to a pipe, or an error if they are
-    /// jobs that the output could lose. A topic can become a queue when its broker restarts.
-    fn check_output(&self, subscription: &Subscription) -> Result<bool> {
-        if self.jobs == JobOutput::Direct || subscription.routing() != Routing::Queue {
-            return Ok(false);
-        }
-        if self.jobs == JobOutput::Unknown {
+    /// Fails if the messages of a subscription are jobs that the output could lose. A topic can become a
+    /// queue when its broker restarts.
+    fn check_output(&self, subscription: &Subscription) -> Result<()> {
+        if self.jobs == JobOutput::Unknown && subscription.routing() == Routing::Queue {
             return Err(Error::UnknownReader { topic: subscription.topic().clone() }.into());
         }
-        self.takes_turns.store(true, Relaxed);
-        Ok(true)
-    }
-
-    /// Returns the next event with the turn to print it. A job is taken only when it can be printed, since its
-    /// ack timeout starts then.
-    async fn next(
-        &self,
-        subscription: &mut Subscription,
-    ) -> io::Result<(Option<SubscriptionEvent>, Option<MutexGuard<'_, ()>>)> {
-        let mut locking = pin!(None);
-        poll_fn(|context| {
-            let mut turn = None;
-            if self.takes_turns.load(Relaxed) {
-                if locking.is_none() {
-                    locking.set(Some(self.turn.lock()));
-                }
-                let lock = locking.as_mut().as_pin_mut().expect("invariant: it was just set");
-                turn = Some(ready!(lock.poll(context)));
-                locking.set(None);
-                #[cfg(target_os = "linux")]
-                pipe::has_room()?;
-            }
-            // Cancel-safe: a `next` that is pending has taken nothing. It gives up the turn.
-            let event = ready!(self.remaining.take(|| pin!(subscription.next()).poll(context)));
-            Poll::Ready(Ok((event, turn)))
-        })
-        .await
+        Ok(())
     }
 }
 
@@ -290,26 +246,15 @@ async fn read(
 ) -> Result<EndReason> {
     let topic = subscription.topic().clone();
     let remaining = &shared.remaining;
-    let failed = |source| crate::Error::Output { source };
     let mut lines = Vec::new();
     loop {
-        let (first, _turn) = shared.next(&mut subscription).await.map_err(failed)?;
-        match (shared.check_output(&subscription)?, first) {
-            #[cfg(target_os = "linux")]
-            (true, Some(SubscriptionEvent::Message(job))) => {
-                printer.format(&topic, &job, &mut lines);
-                let in_progress = || subscription.in_progress(&job);
-                pipe::hand_over(&lines, in_progress).await.map_err(failed)?;
-                subscription.ack(&job);
-                lines.clear();
-            }
-            (true, Some(SubscriptionEvent::Gap(gap))) => print_gap(&topic, &gap),
-            // The reader of standard output may be slow; other tasks go on meanwhile.
-            (_, first) => block_in_place(|| {
-                print_arrived(first, &mut subscription, printer, remaining, &mut lines)
-            })
-            .map_err(failed)?,
-        }
+        // Cancel-safe: a `next` that is pending has taken nothing.
+        let first =
+            poll_fn(|context| remaining.take(|| pin!(subscription.next()).poll(context))).await;
+        shared.check_output(&subscription)?;
+        // The reader of standard output may be slow; other tasks go on meanwhile.
+        block_in_place(|| print_arrived(first, &mut subscription, printer, remaining, &mut lines))
+            .map_err(|source| crate::Error::Output { source })?;
         if remaining.is_zero() {
             return Ok(EndReason::Enough);
         }

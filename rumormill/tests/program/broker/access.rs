@@ -150,13 +150,16 @@ fn a_member_takes_jobs_until_the_cluster_removes_it() {
             .start();
         member.wait_for_line("ready");
 
-        let worker = DaemonCommand::command("sub").args(&["jobs", "--admin", &admin_2]).start();
+        let worker = DaemonCommand::command("sub")
+            .args(&["jobs", "--ack-on-write", "--admin", &admin_2])
+            .start();
         succeed(&["pub", "jobs", "first", "--ack", "--admin", &admin_1]);
         worker.wait_for_line("first");
         // A client with the file of the key does not depend on its node.
         let key = format!("{dir_2}/node.key");
         let with_key = ["sub", "jobs", "--broker", addr, "--identity", &key];
-        let sub = DaemonCommand::command("sub").args(&with_key[1..]).start();
+        let sub =
+            DaemonCommand::command("sub").args(&with_key[1..]).args(&["--ack-on-write"]).start();
         sub.wait_for_stderr(|line| line.starts_with("subscribed to "));
         worker.signal(Signal::TERM);
         worker.finish();

@@ -1,22 +1,17 @@
-//! `rumormill sub` acks a job only when the reader of its output has taken it.
+//! `rumormill sub` and `reply` ack no job that a pipe or a socket could lose, unless they are told to.
 
 use std::{
-    io::Read,
+    io::{BufRead, BufReader, Read},
     os::{fd::OwnedFd, unix::net::UnixStream},
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{Child, Command, Stdio},
 };
 
-use rumormill::broker::{AckPolicy, SubscriptionEvent, connect};
-use rumormill_testkit::{soon, until};
-use rustix::{
-    io::ioctl_fionread,
-    process::{Pid, Signal, kill_process},
-};
+use rumormill_testkit::until;
 
 use super::{Folder, publish, subscriber};
 use crate::program::node::daemon::Daemon;
 
-/// A broker with the queues `jobs` and `more`.
+/// A broker with the queue `jobs`.
 struct Queues {
     folder: Folder,
     addr: String,
@@ -27,11 +22,10 @@ struct Queues {
 struct Sub(Child);
 
 impl Queues {
-    fn with(jobs: &[&str], options: &[&str]) -> Self {
+    fn with(jobs: &[&str]) -> Self {
         let folder = Folder::new();
-        let args =
-            ["--listen", "tcp://127.0.0.1:0", "--topic", "jobs:queue", "--topic", "more:queue"];
-        let (broker, addr) = folder.broker(&[&args, options].concat());
+        let args = ["--listen", "tcp://127.0.0.1:0", "--topic", "jobs:queue"];
+        let (broker, addr) = folder.broker(&args);
         jobs.iter()
             .for_each(|job| assert_eq!(publish(&addr, &["jobs", job, "--ack"]).code, Some(0)));
         Self { folder, addr, _broker: broker }
@@ -43,15 +37,12 @@ impl Queues {
         Sub(command.stdout(stdout).stderr(Stdio::piped()).spawn().expect("the program starts"))
     }
 
-    fn sub_into_pipe(&self, args: &[&str]) -> (Sub, ChildStdout) {
-        let mut sub = self.start("sub", args, Stdio::piped());
-        let pipe = sub.0.stdout.take().expect("a pipe");
-        (sub, pipe)
-    }
-
     /// Takes so many jobs, and returns them sorted.
     fn take(&self, count: usize) -> Vec<String> {
-        let mut jobs = subscriber(&self.addr, &["jobs", "-n", &count.to_string()]).finish().stdout;
+        let mut jobs =
+            subscriber(&self.addr, &["jobs", "-n", &count.to_string(), "--ack-on-write"])
+                .finish()
+                .stdout;
         jobs.sort();
         jobs
     }
@@ -72,101 +63,50 @@ impl Drop for Sub {
     }
 }
 
-/// Waits until a pipe is not empty, and returns how many bytes it has.
-async fn unread(pipe: &ChildStdout) -> u64 {
-    let unread = || ioctl_fionread(pipe).expect("a pipe");
-    until(|| unread() > 0).await;
-    unread()
-}
-
-/// Reads all that a pipe has.
-async fn read(pipe: &mut ChildStdout) -> String {
-    let mut text = String::new();
-    let len = unread(pipe).await;
-    pipe.take(len).read_to_string(&mut text).expect("text");
-    text
+/// Returns the reading and the writing end of a pipe, or else of a socket.
+fn buffered_output(is_pipe: bool) -> (Box<dyn Read>, OwnedFd) {
+    if is_pipe {
+        let (ours, theirs) = std::io::pipe().expect("a pipe");
+        (Box::new(ours), theirs.into())
+    } else {
+        let (ours, theirs) = UnixStream::pair().expect("sockets");
+        (Box::new(ours), theirs.into())
+    }
 }
 
 #[tokio::test]
-async fn jobs_that_the_reader_has_not_taken_stay_in_the_queue() {
-    let queues = Queues::with(&["a", "b", "c"], &[]);
-    let (mut sub, mut pipe) = queues.sub_into_pipe(&[]);
-    assert_eq!(read(&mut pipe).await, "a\n");
-    assert_eq!(unread(&pipe).await, 2);
-    drop(pipe);
-    assert_eq!(sub.exit_code().await, Some(0));
-    assert_eq!(queues.take(2), ["b", "c"]);
+async fn a_pipe_or_a_socket_needs_a_count_of_one_or_the_flag() {
+    for is_pipe in [true, false] {
+        let queues = Queues::with(&["a", "b", "c"]);
+        for (args, code, printed) in [
+            (&[][..], 2, ""),
+            (&["--count", "2"], 2, ""),
+            (&["--count", "1"], 0, "a\n"),
+            (&["--count", "2", "--ack-on-write"], 0, "b\nc\n"),
+        ] {
+            let (mut ours, theirs) = buffered_output(is_pipe);
+            let mut sub = queues.start("sub", args, theirs);
+            assert_eq!(sub.exit_code().await, Some(code));
+            let mut text = String::new();
+            ours.read_to_string(&mut text).expect("text");
+            assert_eq!(text, printed);
+        }
+    }
 }
 
 #[tokio::test]
-async fn a_signal_leaves_the_unread_job_in_the_queue() {
-    let queues = Queues::with(&["a"], &[]);
-    let (mut sub, pipe) = queues.sub_into_pipe(&["--count", "1"]);
-    unread(&pipe).await;
-    kill_process(Pid::from_child(&sub.0), Signal::TERM).expect("it runs");
-    assert_eq!(sub.exit_code().await, Some(0));
-    assert_eq!(queues.take(1), ["a"]);
-}
-
-#[tokio::test]
-async fn a_job_that_is_larger_than_the_pipe_is_acked_only_as_a_whole() {
+async fn a_job_that_could_not_be_written_as_a_whole_stays_in_the_queue() {
     let large = "x".repeat(100_000);
-    let queues = Queues::with(&[&large], &[]);
-    let (mut sub, mut pipe) = queues.sub_into_pipe(&[]);
-    pipe.read_exact(&mut vec![0; 99_000]).expect("most of the job");
-    drop(pipe);
+    let queues = Queues::with(&[&large]);
+    let mut sub = queues.start("sub", &["--count", "1"], Stdio::piped());
+    sub.0.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("a part of the job");
     sub.exit_code().await;
     assert_eq!(queues.take(1), [large]);
 }
 
 #[tokio::test]
-async fn two_queues_share_a_pipe_one_job_at_a_time() {
-    let queues = Queues::with(&["a", "b"], &[]);
-    assert_eq!(publish(&queues.addr, &["more", "c", "--ack"]).code, Some(0));
-    let (mut sub, mut pipe) = queues.sub_into_pipe(&["more", "--count", "3"]);
-    let mut lines = [read(&mut pipe).await, read(&mut pipe).await, read(&mut pipe).await];
-    lines.sort();
-    assert_eq!(lines, ["jobs: a\n", "jobs: b\n", "more: c\n"]);
-    assert_eq!(sub.exit_code().await, Some(0));
-}
-
-#[tokio::test]
-async fn a_job_that_waits_for_a_slow_reader_does_not_time_out() {
-    let queues = Queues::with(&["a"], &["--set", "topics.jobs.ack_timeout=2s"]);
-    let (_sub, pipe) = queues.sub_into_pipe(&[]);
-    unread(&pipe).await;
-    // A job that is taken later times out, and the one in the pipe does not.
-    let client = connect(&queues.addr).await.expect("a broker");
-    client.publish_to("jobs", "b").await.expect("a receipt");
-    let jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Manual);
-    let mut jobs = jobs.await.expect("a queue");
-    for _ in 0..2 {
-        let next = soon(jobs.next()).await;
-        let Some(SubscriptionEvent::Message(job)) = next else { panic!() };
-        assert_eq!(job.payload, "b");
-    }
-}
-
-#[tokio::test]
-async fn a_socket_needs_a_count_of_one_or_the_flag() {
-    let queues = Queues::with(&["a", "b", "c"], &[]);
-    for (args, code, printed) in [
-        (&[][..], 2, ""),
-        (&["--count", "1"], 0, "a\n"),
-        (&["--count", "2", "--ack-on-write"], 0, "b\nc\n"),
-    ] {
-        let (mut ours, theirs) = UnixStream::pair().expect("sockets");
-        let mut sub = queues.start("sub", args, OwnedFd::from(theirs));
-        assert_eq!(sub.exit_code().await, Some(code));
-        let mut text = String::new();
-        ours.read_to_string(&mut text).expect("text");
-        assert_eq!(text, printed);
-    }
-}
-
-#[tokio::test]
 async fn a_file_gets_all_jobs() {
-    let queues = Queues::with(&["a", "b"], &[]);
+    let queues = Queues::with(&["a", "b"]);
     let path = queues.folder.path("jobs");
     let mut sub =
         queues.start("sub", &["--count", "2"], std::fs::File::create(&path).expect("a file"));
@@ -175,12 +115,13 @@ async fn a_file_gets_all_jobs() {
 }
 
 #[tokio::test]
-async fn reply_does_not_ack_a_job_that_is_unread() {
-    let queues = Queues::with(&["a"], &[]);
+async fn reply_does_not_ack_a_job_that_it_has_only_written_to_a_pipe() {
+    let queues = Queues::with(&["a"]);
     let mut reply = queues.start("reply", &[], Stdio::piped());
-    let pipe = reply.0.stdout.take().expect("a pipe");
-    unread(&pipe).await;
-    drop(pipe);
-    reply.exit_code().await;
+    let mut lines = BufReader::new(reply.0.stdout.take().expect("a pipe")).lines();
+    for _ in 0..2 {
+        assert_eq!(lines.next().expect("a delivery").expect("text"), "a");
+    }
+    drop(reply);
     assert_eq!(queues.take(1), ["a"]);
 }

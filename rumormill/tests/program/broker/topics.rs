@@ -30,7 +30,10 @@ fn a_full_queue_keeps_its_jobs_and_the_first_drop_is_logged() {
             scope.spawn(|| publish(&addr, &["tasks", "second", "--ack", "--deadline", "60s"]));
         broker
             .wait_for_stderr(|line| line.contains("its publishers wait") && line.contains("tasks"));
-        assert_eq!(subscriber(&addr, &["tasks", "-n", "2"]).finish().stdout, ["first", "second"]);
+        assert_eq!(
+            subscriber(&addr, &["tasks", "-n", "2", "--ack-on-write"]).finish().stdout,
+            ["first", "second"]
+        );
         assert_eq!(second.join().expect("no panic").code, Some(0));
     });
     let log = stop(broker).stderr;
