@@ -9,7 +9,7 @@ use std::{
 /// The delays before the redeliveries of a queue's message.
 ///
 /// The default is 0, 2, 15 and 50 s. Jitter makes each delay up to half longer. The last delay is also the
-/// time between two tries of the queue's [parked jobs](crate::ParkedJob).
+/// time between two tries of a [parked job](crate::ParkedJob).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backoff {
     delays: Arc<[Duration]>,

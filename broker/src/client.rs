@@ -28,6 +28,7 @@ mod subscriptions;
 mod inbox;
 mod prefetch;
 mod publish_ack;
+mod redeliveries;
 mod rounds;
 mod topic_queue;
 mod waits;
@@ -227,7 +228,8 @@ impl Client {
 
     /// Subscribes to a topic, or to the fanout topics that a pattern covers, as soon as there is a
     /// conn. Waits for the broker's reply for up to
-    /// [`Timeouts::read`](rumormill_transport_api::Timeouts::read).
+    /// [`Timeouts::read`](rumormill_transport_api::Timeouts::read). A subscription to a queue needs an
+    /// [`ack_policy`](SubscribeBuilder::ack_policy).
     ///
     /// ```
     /// # use std::{sync::Arc, time::Duration};
@@ -322,17 +324,16 @@ impl Client {
 
     /// Closes the client. It accepts no new messages, and sends those that wait in its buffer or for
     /// room in it. Then it waits for the receipts that are still missing, and until the broker has
-    /// read everything else.
+    /// accepted everything else, for which a full topic needs room.
     /// Subscriptions end; messages of fanout topics that they have received can still be taken.
     /// Prefetched messages of queues go to other consumers. So does the message that a subscription
-    /// with automatic acks has returned last, since the program may still work on it. To ack it, call
+    /// with [`AckPolicy::Auto`] has returned last, since the program may still work on it. To ack it, call
     /// [`Subscription::unsubscribe`] first.
     ///
     /// A publisher that still waits for room when the client ends gets [`PublishError::Closed`].
     ///
-    /// A message that was published without a receipt can still be lost after this, if its topic
-    /// blocks publishers and has no room for it within the broker's [`idle`](crate::Limits::idle)
-    /// timeout.
+    /// The report counts each message since the client was created that the broker has refused, or is not
+    /// known to have accepted. So it equals `ClientReport::default()` if none was lost on its way.
     ///
     /// If the future is dropped, the client goes on closing until its last handle is dropped.
     pub async fn close(&self, deadline: Duration) -> ClientReport {

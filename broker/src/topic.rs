@@ -39,19 +39,20 @@ use bytes::Bytes;
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
-use self::{
+pub(crate) use self::{
     attempts::Cause,
     consumer::Flow,
-    context::TopicContext,
-    limits::{Capacity, FetchRemaining},
-    publishers::{Admitted, Publishers},
-    routing::Router,
-};
-pub(crate) use self::{
     fetch::{NextBlock, TakenBlock},
     limits::FetchLimit,
     queue::DeadLetter,
     trouble::Trouble,
+};
+use self::{
+    context::TopicContext,
+    fanout::Fanout,
+    limits::{Capacity, FetchRemaining},
+    publishers::{Admitted, Publishers},
+    routing::Router,
 };
 pub(crate) use crate::stats::ConnId;
 use crate::{
@@ -171,6 +172,11 @@ impl Topic {
         self.publishers.has_parked_from(from)
     }
 
+    /// Tells a conn how much the topic has accepted, if further messages of it are parked.
+    pub(crate) fn report_parked(&mut self, from: ConnId, out: &mut Vec<Output>) {
+        self.publishers.report_parked(&self.context, from, out);
+    }
+
     fn admit(
         &mut self,
         now: Instant,
@@ -241,8 +247,7 @@ impl Topic {
             let room = self.router.room(&self.context);
             let count = block.fitting(room.messages, room.bytes);
             if count == 0 {
-                let parked_len = block.first_len() as u64;
-                self.router.mark_full_subscribers(&self.context, now, Some(parked_len));
+                self.mark_full_subscribers(now);
                 break;
             }
             self.admit_parked_front(count, out);
@@ -265,7 +270,7 @@ impl Topic {
 
     /// Accepts parked messages if there may be room.
     fn admit_parked_if_room(&mut self, now: Instant, out: &mut Vec<Output>) {
-        if self.publishers.has_parked() && !self.router.is_full() {
+        if self.publishers.has_parked() && !self.fanout().is_some_and(Fanout::is_full) {
             self.admit_parked(now, out);
         }
     }
@@ -277,30 +282,16 @@ impl Topic {
         now: Instant,
         conn: ConnId,
         window: u32,
+        flow: Flow,
         resume: Option<Resume>,
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        if self.is_stopping {
-            Err(RefusedWhy::Stopping)
-        } else {
-            self.router.subscribe(&mut self.context, now, conn, window, resume, out)
-        }
-    }
-
-    /// Does the same for a client that pulls the messages of queues.
-    pub(crate) fn subscribe_with_pulls(
-        &mut self,
-        now: Instant,
-        conn: ConnId,
-        window: u32,
-        resume: Option<Resume>,
-        out: &mut Vec<Output>,
-    ) -> Result<(), RefusedWhy> {
+        let context = &mut self.context;
         match &mut self.router {
-            Router::Queue(queue) if !self.is_stopping => {
-                queue.subscribe(&self.context, now, conn, window, Flow::Pull, out)
-            }
-            _ => self.subscribe(now, conn, window, resume, out),
+            _ if self.is_stopping => Err(RefusedWhy::Stopping),
+            Router::Fanout(fanout) => fanout.subscribe(context, now, conn, window, resume, out),
+            // A consumer has missed nothing: the messages are still there, or went to others.
+            Router::Queue(queue) => queue.subscribe(context, now, conn, window, flow, out),
         }
     }
 
@@ -331,22 +322,24 @@ impl Topic {
     /// Adds a subscription to a pattern, unless this is a queue. The server limits what is in flight
     /// to it.
     pub(crate) fn add_subscription(&mut self, now: Instant, id: ConnId) {
-        if !self.is_stopping && self.context.config.routing == Routing::Fanout {
+        if !self.is_queue() {
             // The other one may have come first: then it has the topic already.
-            let _ =
-                self.router.subscribe(&mut self.context, now, id, u32::MAX, None, &mut Vec::new());
+            let _ = self.subscribe(now, id, u32::MAX, Flow::Push, None, &mut Vec::new());
         }
     }
 
     /// Returns the number of the last message that was sent to a subscriber of a fanout topic.
     pub(crate) fn last_sent(&self, conn: ConnId) -> Option<u64> {
-        self.router.last_sent(conn)
+        self.fanout()?.last_sent(conn)
     }
 
     /// Returns whether there are messages for a subscriber. If not, an [`Output::Ready`] follows when
     /// there are.
     pub(crate) fn is_ready(&mut self, conn: ConnId) -> bool {
-        self.router.is_ready(conn)
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.is_ready(conn),
+            Router::Queue(queue) => queue.is_ready(conn),
+        }
     }
 
     /// Removes a subscriber and sends it an Ended. Messages that are queued for it are dropped, or
@@ -360,17 +353,8 @@ impl Topic {
         self.end_subscription(now, conn, Cause::Leave, out)
     }
 
-    /// Does the same for a conn whose client has closed it. The kernel also does that after a crash.
-    pub(crate) fn unsubscribe_closed(
-        &mut self,
-        now: Instant,
-        conn: ConnId,
-        out: &mut Vec<Output>,
-    ) -> Result<(), RefusedWhy> {
-        self.end_subscription(now, conn, Cause::Crash, out)
-    }
-
-    fn end_subscription(
+    /// Does the same for any cause, which the messages of a queue count as their failure.
+    pub(crate) fn end_subscription(
         &mut self,
         now: Instant,
         conn: ConnId,
@@ -408,15 +392,18 @@ impl Topic {
         out: &mut Vec<Output>,
     ) {
         if let Router::Queue(queue) = &mut self.router {
-            queue.on_dead_letter(&mut self.context, now, job, is_taken);
+            queue.on_dead_letter(&mut self.context, now, job, is_taken, out);
         }
         self.admit_parked_if_room(now, out);
     }
 
     /// Removes a closed conn. To be called for every conn that has published or subscribed.
     pub(crate) fn remove_conn(&mut self, now: Instant, conn: ConnId, out: &mut Vec<Output>) {
-        if self.is_stopping {
-            self.router.note_departure(&self.context, conn, &mut self.departed);
+        // The messages of a queue's consumer go to others.
+        if self.is_stopping
+            && let Router::Fanout(fanout) = &self.router
+        {
+            fanout.undelivered_for(&self.context, conn, &mut self.departed);
         }
         self.router.remove(&mut self.context, now, conn, Cause::Crash, out);
         self.publishers.remove_conn(&mut self.context, conn);
@@ -426,8 +413,9 @@ impl Topic {
 
     /// Marks the subscribers without room for the first parked message, which may have changed.
     fn mark_full_subscribers(&mut self, now: Instant) {
+        let Router::Fanout(fanout) = &mut self.router else { return };
         let parked_len = self.publishers.first().map(|block| block.first_len() as u64);
-        self.router.mark_full_subscribers(&self.context, now, parked_len);
+        fanout.mark_full_subscribers(&self.context, now, parked_len);
     }
 
     /// Handles the ack of a fanout subscriber for the messages between two numbers.
@@ -438,12 +426,16 @@ impl Topic {
         messages: (u64, u64),
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        self.router.seen(&mut self.context, conn, messages, out)
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.seen(&mut self.context, conn, messages, out),
+            Router::Queue(queue) => queue.count_ignored(&mut self.context, conn),
+        }
     }
 
     /// Forgets what was sent to a member of a subscription that has left. It is not sent again.
     pub(crate) fn forget_sent(&mut self, subscription: ConnId, messages: (u64, u64)) {
-        let count = self.router.forget_sent(subscription, messages);
+        let Router::Fanout(fanout) = &mut self.router else { return };
+        let count = fanout.forget_sent(subscription, messages);
         if self.is_stopping && count > 0 {
             let conn = Some(subscription);
             let state = UndeliveredState::Unconfirmed;
@@ -461,7 +453,11 @@ impl Topic {
         runs: &[(u64, u32)],
         out: &mut Vec<Output>,
     ) -> Result<(), RefusedWhy> {
-        self.router.settle(&mut self.context, now, conn, verdict, runs, out)?;
+        let context = &mut self.context;
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.count_ignored(context, conn)?,
+            Router::Queue(queue) => queue.settle(context, now, conn, verdict, runs, out)?,
+        }
         self.admit_parked_if_room(now, out);
         Ok(())
     }
@@ -476,9 +472,13 @@ impl Topic {
         into: &mut Batch,
         out: &mut Vec<Output>,
     ) -> bool {
-        self.router.take(&mut self.context, now, conn, limit.into(), into, out);
+        let context = &mut self.context;
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.take(context, conn, limit.into(), into),
+            Router::Queue(queue) => queue.take(context, now, conn, limit.into(), into, out),
+        }
         self.admit_parked_if_room(now, out);
-        self.router.is_ready(conn)
+        self.is_ready(conn)
     }
 
     /// Returns the next messages for a subscriber of a fanout topic, whatever its window. Gaps before
@@ -542,7 +542,14 @@ impl Topic {
 
     /// Returns the number of subscribers. A subscription to a pattern or of a group counts once.
     pub(crate) fn subscribers(&self) -> usize {
-        self.router.subscribers()
+        match &self.router {
+            Router::Fanout(fanout) => fanout.len(),
+            Router::Queue(queue) => queue.len(),
+        }
+    }
+
+    fn fanout(&self) -> Option<&Fanout> {
+        if let Router::Fanout(fanout) = &self.router { Some(fanout) } else { None }
     }
 
     pub(crate) fn is_queue(&self) -> bool {
@@ -567,21 +574,24 @@ impl Topic {
 
     /// Returns the number of subscribers without subscriptions to patterns and of groups.
     pub(crate) fn subscribed_conns(&self) -> usize {
-        match &self.router {
-            Router::Fanout(fanout) => fanout.conns(),
-            Router::Queue(queue) => queue.len(),
-        }
+        self.fanout().map_or_else(|| self.subscribers(), Fanout::conns)
     }
 
     /// Returns when [`wake`](Self::wake) has to be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.router.deadline(&self.context.config)
+        match &self.router {
+            Router::Fanout(fanout) => fanout.deadline(&self.context.config),
+            Router::Queue(queue) => queue.deadline(),
+        }
     }
 
     /// Does what is due: disconnects subscribers that block for too long, and redelivers unacked
     /// messages.
     pub(crate) fn wake(&mut self, now: Instant, out: &mut Vec<Output>) {
-        self.router.wake(&mut self.context, now, out);
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.wake(&mut self.context, now, out),
+            Router::Queue(queue) => queue.wake(&mut self.context, now, out),
+        }
         self.admit_parked_if_room(now, out);
     }
 
@@ -590,7 +600,13 @@ impl Topic {
     pub(crate) fn reconfigure(&mut self, now: Instant, config: TopicConfig, out: &mut Vec<Output>) {
         let config = TopicConfig { routing: self.context.config.routing, ..config };
         self.context.config = TopicConfig { policy: config.effective_policy(), ..config };
-        self.router.reconfigure(&mut self.context, now, out);
+        match &mut self.router {
+            Router::Fanout(fanout) => {
+                fanout.reconfigure(&mut self.context, out);
+                fanout.apply_retention(&self.context, now);
+            }
+            Router::Queue(queue) => queue.reconfigure(&mut self.context, now, out),
+        }
         self.review_parked(out);
         self.mark_full_subscribers(now);
         self.admit_parked_if_room(now, out);
@@ -609,7 +625,10 @@ impl Topic {
         }
         while let Some(block) = self.publishers.first() {
             let count = block.count();
-            let admits = self.router.admits(&self.context, block);
+            let admits = match &self.router {
+                Router::Fanout(_) => Ok(()),
+                Router::Queue(queue) => queue.admits(&self.context, block),
+            };
             match admits {
                 Ok(()) => self.admit_parked_front(count, out),
                 Err(why) => self.publishers.refuse_first(&mut self.context, why, out),
@@ -619,8 +638,7 @@ impl Topic {
 
     /// Returns about the bytes that are kept for later subscribers; 0 only if there are no messages.
     pub(crate) fn kept_len(&self) -> u64 {
-        let Router::Fanout(fanout) = &self.router else { return 0 };
-        fanout.kept_len()
+        self.fanout().map_or(0, Fanout::kept_len)
     }
 
     /// Drops the older half of those messages, and the last one if it is alone. Returns how many.
@@ -687,13 +705,20 @@ impl Topic {
             _ => RefusedWhy::Stopping,
         };
         self.publishers.refuse(&mut self.context, why, |_| true, out);
-        self.router.end(&mut self.context, reason, out);
+        match &mut self.router {
+            Router::Fanout(fanout) => fanout.end(&mut self.context, reason, out),
+            Router::Queue(queue) => queue.end(&mut self.context, reason, out),
+        }
         undelivered
     }
 
     /// Returns whether no message is left: all were delivered and acked, or their conns are gone.
     pub(crate) fn is_drained(&self) -> bool {
-        !self.publishers.has_parked() && self.router.is_drained()
+        !self.publishers.has_parked()
+            && match &self.router {
+                Router::Fanout(fanout) => fanout.is_drained(),
+                Router::Queue(queue) => queue.is_drained(),
+            }
     }
 
     /// Returns whether this is a queue that has nothing to deliver but parked jobs that have failed again.
@@ -703,8 +728,10 @@ impl Topic {
 
     /// Returns whether the topic has no messages, and no subscribers but those to a pattern.
     pub(crate) fn is_unused(&self) -> bool {
+        let is_kept =
+            self.subscribed_conns() > 0 || self.fanout().is_some_and(Fanout::has_retained);
         // A topic that stops may have messages to report.
-        !self.is_stopping && self.is_drained() && !self.router.is_kept()
+        !self.is_stopping && self.is_drained() && !is_kept
     }
 
     /// Returns the conns that have published, and the bytes of their blocks.
@@ -715,7 +742,10 @@ impl Topic {
     /// Returns the messages that were not delivered or not acked.
     pub(crate) fn undelivered(&self) -> Vec<UndeliveredRange> {
         let mut undelivered = self.departed.clone();
-        self.router.undelivered(&self.context, &mut undelivered);
+        match &self.router {
+            Router::Fanout(fanout) => fanout.undelivered(&self.context, &mut undelivered),
+            Router::Queue(queue) => queue.undelivered(&self.context, &mut undelivered),
+        }
         self.publishers.undelivered(&self.context, &mut undelivered);
         undelivered
     }
@@ -723,7 +753,10 @@ impl Topic {
     /// Returns the bytes of the messages that are queued for a conn, and of those of a queue that it
     /// has not acked.
     pub(crate) fn queued_for(&self, conn: ConnId) -> u64 {
-        self.router.queued_for(conn)
+        match &self.router {
+            Router::Fanout(fanout) => fanout.queued_for(conn),
+            Router::Queue(queue) => queue.queued_for(conn),
+        }
     }
 
     /// Returns the topic's statistics.
@@ -734,7 +767,10 @@ impl Topic {
         let next = self.context.next;
         let known = self.context.stats.clone();
         let mut stats = TopicStats { routing, policy, next, parked, blocked, ..known };
-        self.router.count(&mut stats);
+        match &self.router {
+            Router::Fanout(fanout) => fanout.count(&mut stats),
+            Router::Queue(queue) => queue.count(&mut stats),
+        }
         stats
     }
 }

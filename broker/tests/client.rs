@@ -8,11 +8,14 @@ pub(crate) mod scripted_broker;
 mod subscription_limits;
 mod subscriptions;
 
+mod ack_policy;
+mod close_report;
 mod conservation;
 mod end_to_end;
 mod eviction;
 mod failures;
 mod full_queue;
+mod late_verdicts;
 mod logged_losses;
 mod parked_jobs;
 mod patterns;

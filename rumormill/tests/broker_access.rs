@@ -11,7 +11,7 @@ use std::{fs::File, io::Write, os::unix::fs::OpenOptionsExt, sync::Arc};
 use rumormill::{
     Addr,
     broker::{
-        Broker, Client, ClientConfig, ClientError, Config, PublishError, SubscribeError,
+        AckPolicy, Broker, Client, ClientConfig, ClientError, Config, PublishError, SubscribeError,
         Subscription, SubscriptionEvent, TopicConfig, wire::RefusedWhy,
     },
     identity::SecretKey,
@@ -49,7 +49,7 @@ async fn may_publish(client: &Client, topic: &str) -> bool {
 }
 
 async fn may_subscribe(client: &Client, topic: &str) -> bool {
-    match client.subscribe_to(topic).await {
+    match client.subscribe_to(topic).ack_policy(AckPolicy::Auto).await {
         Ok(_) => true,
         Err(ClientError::Subscribe(SubscribeError::Refused(RefusedWhy::NotAllowed))) => false,
         Err(error) => panic!("{topic}: {error}"),

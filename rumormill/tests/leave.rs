@@ -165,7 +165,7 @@ async fn the_broker_serves_the_last_handlers_and_its_losses_are_reported() {
 
     use rumormill::{
         Registry,
-        broker::{Client, ClientConfig},
+        broker::{AckPolicy, Client, ClientConfig},
         transport::Context,
     };
 
@@ -183,7 +183,7 @@ async fn the_broker_serves_the_last_handlers_and_its_losses_are_reported() {
     let addrs = node.operator().broker_addresses();
     let client = Client::connect(Arc::new(registry), addrs, ClientConfig::default()).await.unwrap();
     let tasks = client.publisher("tasks".parse().unwrap());
-    let _idle_consumer = client.subscribe_to("tasks").await.unwrap();
+    let _idle_consumer = client.subscribe_to("tasks").ack_policy(AckPolicy::Auto).await.unwrap();
     let publish = async |tasks: rumormill::broker::Publisher, _, request| {
         pause(3 * SECOND).await;
         tasks.publish_acknowledged("last").await.map(|_| request).map_err(|_| "refused".into())

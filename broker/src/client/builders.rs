@@ -155,9 +155,10 @@ impl SubscribeBuilder {
         Self { start: Some(start), ..self }
     }
 
-    /// Sets how messages of a queue are acked; [`AckPolicy::Auto`] by default.
+    /// Sets how messages of a queue are acked. Without it, a subscription to a queue fails with
+    /// [`SubscribeError::NoAckPolicy`](crate::SubscribeError::NoAckPolicy).
     pub fn ack_policy(mut self, policy: AckPolicy) -> Self {
-        self.options.settle = policy;
+        self.options.ack_policy = Some(policy);
         self
     }
 
@@ -177,8 +178,9 @@ impl SubscribeBuilder {
     /// of messages, and all are redelivered if it takes longer than the ack timeout.
     ///
     /// ```
-    /// # async fn work(client: rumormill_broker::Client) -> Result<(), rumormill_broker::ClientError> {
-    /// let mut rows = client.subscribe_to("rows").join_batches().await?;
+    /// # use rumormill_broker::*;
+    /// # async fn work(client: Client) -> Result<(), ClientError> {
+    /// let mut rows = client.subscribe_to("rows").ack_policy(AckPolicy::Manual).join_batches().await?;
     /// let batch = rows.next_batch().await;
     /// # Ok(())
     /// # }

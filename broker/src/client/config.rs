@@ -85,19 +85,21 @@ pub(super) struct SubscribeOptions {
     /// Bytes that may be in flight or unacked. With `None`, the default, [`ClientConfig::window`].
     /// With 1, each message is sent after the one before is acked.
     pub(super) window: Option<u32>,
-    /// How messages of a queue are acked.
-    pub(super) settle: AckPolicy,
+    /// How messages of a queue are acked. With `None`, the topic must not be one.
+    pub(super) ack_policy: Option<AckPolicy>,
 }
 
 /// How messages of a queue are acked. It has no effect for fanout topics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+///
+/// There is no default, since only the program knows when a job is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AckPolicy {
     /// A message is acked when the next one is asked for, unless the program has
-    /// [nacked](crate::Subscription::nack) it by then.
-    #[default]
+    /// [nacked](crate::Subscription::nack) it by then. A program that reads ahead, or hands jobs to
+    /// other tasks, loses jobs with this policy.
     Auto,
-    /// The user calls [`ack`](crate::Subscription::ack) or [`nack`](crate::Subscription::nack).
-    /// This is for programs that ask for further messages before they have finished one.
+    /// The program calls [`ack`](crate::Subscription::ack) or [`nack`](crate::Subscription::nack)
+    /// when a job has ended.
     Manual,
 }

@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{
     delivery::Gap,
-    error::DisconnectReason,
+    error::{DisconnectReason, Ended},
     handshake::{Established, connect_any},
     inbox::{Inbox, ReceivedBlock},
     inner::{ClientInner, FIRST_CONN},
@@ -23,7 +23,10 @@ use super::{
     publish_ack::{Outcomes, Receipt, complete_all},
     report::ClientEvent,
 };
-use crate::wire::{BrokerFrame, Matched, PullStart, Recall, RefusedWhy};
+use crate::{
+    Routing,
+    wire::{BrokerFrame, Matched, PullStart, Recall, RefusedWhy},
+};
 
 /// Keeps the client connected until it is closed. Dropping the future drops the conn.
 pub(super) async fn keep_connected(inner: Arc<ClientInner>, first: Established) {
@@ -214,7 +217,12 @@ fn handle_frame(
         }
         BrokerFrame::Subscribed(subscribed) => {
             let inbox = inner.subscriptions().inbox(subscribed.topic).cloned();
-            if let Some(inbox) = inbox {
+            let Some(inbox) = inbox else { return Ok(()) };
+            if subscribed.routing == Routing::Queue && inbox.ack_policy.is_none() {
+                tracing::debug!(topic = %inbox.topic, "a queue is left for lack of an ack policy");
+                inner.remove_subscription(&inbox);
+                inbox.end(Ended::NoAckPolicy);
+            } else {
                 inbox.subscribed(&subscribed);
             }
         }
@@ -222,7 +230,9 @@ fn handle_frame(
         BrokerFrame::Credit { topic, through } => {
             inner.with_outbox(|outbox, _| outbox.credit(topic, through));
         }
-        BrokerFrame::Pong { token } => inner.with_outbox(|outbox, _| outbox.pong(token)),
+        BrokerFrame::Pong { token } => {
+            inner.with_outbox(|outbox, _| outbox.pong(token, Instant::now()));
+        }
     }
     Ok(())
 }

@@ -36,6 +36,8 @@ pub struct Delivery {
     pub payload: Bytes,
     /// The number of the conn that it came over.
     pub(super) conn: u64,
+    /// Which of its subscription's redeliveries it is, or 0 for a first delivery.
+    pub(super) serial: u32,
     pub(super) annotation: Option<Arc<Annotation>>,
 }
 

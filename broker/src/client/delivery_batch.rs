@@ -23,6 +23,7 @@ pub struct DeliveryBatch {
     pub(super) first: u64,
     pub(super) count: u32,
     pub(super) conn: u64,
+    pub(super) serial: u32,
     /// Most batches have one part, which needs no allocation.
     pub(super) head: BatchPart,
     pub(super) rest: Vec<BatchPart>,
@@ -85,7 +86,7 @@ impl<'a> Iterator for DeliveryRefs<'a> {
         let seq = self.seq;
         self.at = place.end;
         self.seq = seq + 1;
-        Some(DeliveryRef { seq, payload, conn: self.batch.conn, part: self.part })
+        Some(DeliveryRef { seq, payload, batch: self.batch, part: self.part })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -101,7 +102,7 @@ impl ExactSizeIterator for DeliveryRefs<'_> {}
 pub struct DeliveryRef<'a> {
     seq: u64,
     payload: &'a [u8],
-    conn: u64,
+    batch: &'a DeliveryBatch,
     part: &'a BatchPart,
 }
 
@@ -129,7 +130,8 @@ impl<'a> DeliveryRef<'a> {
         let BatchPart { redelivered, ref block, ref annotation } = *self.part;
         let payload = block.slice_ref(self.payload);
         let annotation = annotation.clone();
-        Delivery { seq: self.seq, redelivered, payload, conn: self.conn, annotation }
+        let DeliveryBatch { conn, serial, .. } = *self.batch;
+        Delivery { seq: self.seq, redelivered, payload, conn, serial, annotation }
     }
 }
 

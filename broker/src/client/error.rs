@@ -219,6 +219,9 @@ pub enum SubscribeError {
     /// The broker ended the subscription before it began.
     #[error("the broker ended it: {0}")]
     Ended(EndReason),
+    /// The topic is a queue, and the subscription has no [`AckPolicy`](crate::AckPolicy). No job was taken.
+    #[error("'{0}' is a queue; {NO_ACK_POLICY}")]
+    NoAckPolicy(TopicName),
     /// The broker refused the subscription.
     #[error("the broker refused: {0}")]
     Refused(RefusedWhy),
@@ -239,6 +242,10 @@ pub enum Ended {
     /// The client is closed.
     #[error("the client is closed")]
     Closed,
+    /// The topic is a queue since its broker has restarted, and the subscription has no
+    /// [`AckPolicy`](crate::AckPolicy).
+    #[error("the topic has become a queue; {NO_ACK_POLICY}")]
+    NoAckPolicy,
     /// The broker refused to resume it after a reconnect.
     #[error(transparent)]
     Refused(#[from] RefusedWhy),
@@ -319,3 +326,6 @@ impl fmt::Display for ExpectedNode {
         }
     }
 }
+
+const NO_ACK_POLICY: &str = "subscribe with ack_policy(AckPolicy::Manual) and ack each job, or with \
+    AckPolicy::Auto if the program finishes each job before it asks for the next";

@@ -11,9 +11,8 @@ use tokio::{
 
 use super::{
     connection::keep_connected, handshake::Established, inbox::Inbox, inner::ClientInner,
-    loss_log::log_drop, outbox::AckTiming, report::ClientReport,
+    loss_log::log_drop, report::ClientReport,
 };
-use crate::wire::ClientFrame;
 
 /// Owns the client's tasks. They are aborted when the last handle is dropped.
 #[derive(Debug)]
@@ -40,10 +39,6 @@ impl ClientHandle {
         &self.inner
     }
 
-    pub(super) fn schedule_acks(&self, inbox: Option<Arc<Inbox>>, when: AckTiming) {
-        self.inner.schedule_acks(inbox, when);
-    }
-
     /// Adds a subscription. Returns false if there is one to its topic.
     pub(super) fn add_subscription(&self, inbox: &Arc<Inbox>) -> bool {
         let mut subscriptions = self.inner.subscriptions();
@@ -52,20 +47,6 @@ impl ClientHandle {
             frame.into_iter().for_each(|frame| outbox.push_control(frame))
         });
         true
-    }
-
-    /// Removes a subscription. Returns whether the broker will reply.
-    pub(super) fn remove_subscription(&self, inbox: &Arc<Inbox>) -> bool {
-        let mut subscriptions = self.inner.subscriptions();
-        let is_subscribed = subscriptions.remove(inbox);
-        if is_subscribed {
-            let topic = &*inbox.name;
-            self.inner.with_outbox(|outbox, _| {
-                outbox.push_last_acks(inbox, Instant::now());
-                outbox.push_control(ClientFrame::Unsubscribe { topic }.encode());
-            });
-        }
-        is_subscribed
     }
 
     /// Accepts no more messages, and waits until everything is sent.
@@ -87,7 +68,8 @@ impl ClientHandle {
         self.task.abort();
         self.inner.end();
         let stats = self.inner.stats();
-        ClientReport { unsent: stats.unsent, uncertain: stats.uncertain }
+        let refused = stats.refused.values().sum();
+        ClientReport { unsent: stats.unsent, uncertain: stats.uncertain, refused }
     }
 }
 

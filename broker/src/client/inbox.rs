@@ -4,7 +4,7 @@ mod matched;
 mod pulls;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
     task::{Context, Poll, Waker},
 };
@@ -14,6 +14,7 @@ use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{
+    config::AckPolicy,
     delivery::Gap,
     error::Ended,
     prefetch::{Prefetch, ReadMode},
@@ -38,6 +39,7 @@ pub(super) struct Inbox {
     /// Where the subscription starts. With `None`, with new messages.
     start: Option<StartAt>,
     window: u32,
+    pub(super) ack_policy: Option<AckPolicy>,
     state: Mutex<State>,
     /// Wakes the task that waits until something has arrived or the state has changed. There is at
     /// most one, since the subscription has one owner.
@@ -114,7 +116,7 @@ struct State {
     last_topic: Option<TopicName>,
     gaps: usize,
     acked: SeqRanges,
-    nacked: SeqRanges,
+    nacked: BTreeSet<u64>,
     in_progress: SeqRanges,
     /// Whether the inbox is in the outbox's list.
     is_listed: bool,
@@ -168,6 +170,7 @@ impl Inbox {
         group: Option<&TopicName>,
         start: Option<StartAt>,
         window: u32,
+        ack_policy: Option<AckPolicy>,
     ) -> Self {
         let group = group.map(|group| format!(" {group}")).unwrap_or_default();
         let name: Box<str> = format!("{topic}{group}").into();
@@ -177,6 +180,7 @@ impl Inbox {
             topic,
             start,
             window: window.max(1),
+            ack_policy,
             state: Mutex::default(),
             waiter: Mutex::default(),
         }
@@ -421,16 +425,20 @@ impl Inbox {
         if let Some(through) = state.seen.take() {
             into(ClientFrame::Seen { topic, through }.encode());
         }
-        for (verdict, ranges) in [
-            (AckKind::Done, std::mem::take(&mut state.acked)),
-            (AckKind::GiveBack, std::mem::take(&mut state.nacked)),
-        ] {
+        let mut nacked = SeqRanges::default();
+        for seq in std::mem::take(&mut state.nacked) {
+            nacked.push(seq, 1);
+        }
+        let has_nacks = !nacked.is_empty();
+        for (verdict, ranges) in
+            [(AckKind::Done, std::mem::take(&mut state.acked)), (AckKind::GiveBack, nacked)]
+        {
             for runs in ranges.chunks() {
                 into(ClientFrame::Settle { topic, verdict, runs }.encode());
             }
         }
         if let Some(pull) =
-            state.open_prefetch().and_then(|prefetch| prefetch.next_pull(topic, now))
+            state.open_prefetch().and_then(|prefetch| prefetch.next_pull(topic, has_nacks, now))
         {
             into(pull.encode());
         }
@@ -464,7 +472,7 @@ impl State {
             self.drop_prefetched();
         }
         self.acked = SeqRanges::default();
-        self.nacked = SeqRanges::default();
+        self.nacked.clear();
         self.in_progress = SeqRanges::default();
         self.acked_bytes = 0;
         if self.routing == Routing::Queue {
@@ -525,11 +533,12 @@ impl State {
         if self.conn != conn || self.routing != Routing::Queue {
             return None;
         }
-        let ranges = match kind {
-            AckKind::Done => &mut self.acked,
-            AckKind::GiveBack => &mut self.nacked,
+        debug_assert!(kind == AckKind::Done || count == 1, "messages are nacked singly");
+        let is_noted = match kind {
+            AckKind::Done => self.acked.push(seq, count),
+            AckKind::GiveBack => self.nacked.len() < MAX_RANGES && self.nacked.insert(seq),
         };
-        ranges.push(seq, count).then_some(bytes)
+        is_noted.then_some(bytes)
     }
 
     #[inline]

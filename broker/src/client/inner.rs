@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     ClientConfig, PublishError,
-    wire::{Block, encoded_len},
+    wire::{Block, ClientFrame, encoded_len},
 };
 
 /// The state that handles and tasks share. The lock order is: `subscriptions`, `outbox`, `waits`,
@@ -190,6 +190,20 @@ impl ClientInner {
         };
         let when = if is_urgent { AckTiming::Now } else { AckTiming::Soon(Instant::now()) };
         self.schedule_acks(is_new.then(|| Arc::clone(inbox)), when);
+    }
+
+    /// Removes a subscription. Returns whether the broker will reply.
+    pub(super) fn remove_subscription(&self, inbox: &Arc<Inbox>) -> bool {
+        let mut subscriptions = self.subscriptions();
+        let is_subscribed = subscriptions.remove(inbox);
+        if is_subscribed {
+            let topic = &*inbox.name;
+            self.with_outbox(|outbox, _| {
+                outbox.push_last_acks(inbox, Instant::now());
+                outbox.push_control(ClientFrame::Unsubscribe { topic }.encode());
+            });
+        }
+        is_subscribed
     }
 
     pub(super) fn opened(&self, established: &Established, conn: u64) {

@@ -37,6 +37,8 @@ pub(super) struct Outbox {
     by_topic: BTreeMap<TopicName, usize>,
     /// The index of the queue for messages that name their topics.
     named_index: Option<usize>,
+    /// The bytes that it has sent over this conn.
+    named_bytes: u64,
     /// The indexes of queues that may have something to send, in turn.
     listed: VecDeque<usize>,
     control: VecDeque<Bytes>,
@@ -96,6 +98,8 @@ struct ConnState {
 enum FinalPing {
     None,
     Sent,
+    /// A full topic has not accepted everything, so the Ping is sent again at this time.
+    Repeat(Instant),
     Answered,
 }
 
@@ -153,6 +157,7 @@ impl Outbox {
             queues: Vec::new(),
             by_topic: BTreeMap::new(),
             named_index: None,
+            named_bytes: 0,
             listed: VecDeque::new(),
             control: VecDeque::new(),
             acked_inboxes: Vec::new(),
@@ -174,6 +179,8 @@ impl Outbox {
             return *index;
         }
         let index = self.add_queue(topic.clone());
+        // It is not known which topics those went to.
+        self.queues[index].named_bytes = self.named_bytes;
         self.by_topic.insert(topic.clone(), index);
         index
     }
@@ -420,19 +427,25 @@ impl Outbox {
         }
     }
 
-    pub(super) fn pong(&mut self, token: u64) {
+    pub(super) fn pong(&mut self, token: u64, now: Instant) {
         let Some(conn) = self.conn.as_mut() else { return };
         let before = match token {
-            FINAL_PING_TOKEN => {
-                conn.final_ping = FinalPing::Answered;
-                None
-            }
+            FINAL_PING_TOKEN => None,
             _ if token == conn.last_ping.0 => Some(conn.last_ping.1),
             // It is the Pong of an earlier Ping, or of none.
             _ => return,
         };
-        let stats = &mut self.stats;
-        self.queues.iter_mut().for_each(|queue| queue.on_pong(before, stats));
+        let mut is_waiting = false;
+        for queue in &mut self.queues {
+            is_waiting |= queue.on_pong(before, &mut self.stats);
+        }
+        if token == FINAL_PING_TOKEN {
+            conn.final_ping = if is_waiting {
+                FinalPing::Repeat(now + FINAL_PING_INTERVAL)
+            } else {
+                FinalPing::Answered
+            };
+        }
     }
 
     /// Handles a new conn. `control` are its first frames.
@@ -451,6 +464,7 @@ impl Outbox {
             final_ping: FinalPing::None,
         });
         self.control = control;
+        self.named_bytes = 0;
         self.stats.is_connected = true;
         self.stats.reconnects += u64::from(!is_first);
         self.listed.clear();
@@ -499,7 +513,7 @@ impl Outbox {
         self.state != State::Open && self.stats.waiting == 0 && self.waiting.is_empty()
     }
 
-    /// Returns whether the client is closed, and the broker has read everything that it sent.
+    /// Returns whether the client is closed, and the broker has handled everything that it sent.
     pub(super) fn is_complete(&self) -> bool {
         self.conn.is_some_and(|conn| conn.final_ping == FinalPing::Answered)
     }
@@ -511,5 +525,7 @@ impl Outbox {
 
 /// How long acks may wait for other frames.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(20);
+/// How often a client that closes asks whether a full topic has accepted its messages.
+const FINAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 /// The token of the final Ping. The other Pings count from 1.
 const FINAL_PING_TOKEN: u64 = 0;

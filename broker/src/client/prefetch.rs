@@ -348,10 +348,18 @@ impl Prefetch {
         (self.wait.is_some() || is_running_low || is_slow) && self.current() != self.reported
     }
 
-    /// Returns the Pull to send, if anything has changed since the last one.
-    pub(super) fn next_pull<'a>(&mut self, topic: &'a str, now: Instant) -> Option<Pull<'a>> {
+    /// Returns the Pull to send, if anything has changed since the last one. After nacks, it also shows the
+    /// broker that they are not meant for redeliveries that the program has not taken.
+    pub(super) fn next_pull<'a>(
+        &mut self,
+        topic: &'a str,
+        follows_nacks: bool,
+        now: Instant,
+    ) -> Option<Pull<'a>> {
         let pull = self.current();
-        if std::mem::replace(&mut self.reported, pull) == pull {
+        // Messages are returned only once, and the broker has sent none since.
+        let is_repeated = follows_nacks && !self.is_returning;
+        if std::mem::replace(&mut self.reported, pull) == pull && !is_repeated {
             return None;
         }
         if self.limit > self.received {

@@ -59,7 +59,7 @@ pub struct ClientStats {
     pub in_flight: u64,
     /// Messages with a receipt: the broker has queued them for all subscribers.
     pub acknowledged: u64,
-    /// Messages without a receipt that the broker has read and not refused.
+    /// Messages without a receipt that the broker has accepted.
     pub sent: u64,
     /// Messages that were sent and may be lost: the conn was lost, or a receipt did not come in
     /// time. Messages without a receipt count only if the broker had not granted new credit for
@@ -150,6 +150,9 @@ impl ClientStats {
 pub struct ClientReport {
     /// Messages that were never sent.
     pub unsent: u64,
-    /// Messages that were sent and may be lost, since the client was created.
+    /// Messages that were sent and may be lost, since the client was created. That includes those for
+    /// which a full topic still had no room.
     pub uncertain: u64,
+    /// Messages that the broker has refused, since the client was created.
+    pub refused: u64,
 }

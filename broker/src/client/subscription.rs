@@ -22,6 +22,7 @@ use super::{
     inbox::{AckNotice, Entry, Inbox, ReceivedBlock, TakeResult, Unacked},
     outbox::AckTiming,
     prefetch::ReadMode,
+    redeliveries::Redeliveries,
     waits::Waiter,
 };
 use crate::{
@@ -37,13 +38,12 @@ use crate::{
 ///
 /// With the feature `stream`, it is a `Stream` of what [`next`](Self::next) returns. A stream of
 /// `&mut subscription` can be dropped at any time, and takes no message along. Adapters that read
-/// ahead, such as `buffered`, ack messages of a queue before they are processed, unless the
-/// subscription has [`AckPolicy::Manual`].
+/// ahead, such as `buffered`, need [`AckPolicy::Manual`] for a queue.
 #[derive(Debug)]
 pub struct Subscription {
     handle: Arc<ClientHandle>,
     inbox: Arc<Inbox>,
-    ack_policy: AckPolicy,
+    acks_on_read: bool,
     has_logged_nack: bool,
     pub(super) joins_batches: bool,
     read_mode: ReadMode,
@@ -60,6 +60,7 @@ pub struct Subscription {
     unacked: Option<Unacked>,
     /// The numbers of those among them that the user has acked or nacked.
     settled: BTreeSet<u64>,
+    redeliveries: Redeliveries,
     ended: Option<Ended>,
     is_removed: bool,
 }
@@ -94,7 +95,8 @@ impl Subscription {
         if !handle.inner().outbox().is_open() {
             return Err(SubscribeError::Closed);
         }
-        let inbox = Inbox::new(topic.clone(), group, start, options.window.unwrap_or(window));
+        let window = options.window.unwrap_or(window);
+        let inbox = Inbox::new(topic.clone(), group, start, window, options.ack_policy);
         if TopicName::MAX_LEN < inbox.name.len() {
             return Err(SubscribeError::Refused(RefusedWhy::BadName));
         }
@@ -105,7 +107,7 @@ impl Subscription {
         let mut subscription = Self {
             handle,
             inbox,
-            ack_policy: options.settle,
+            acks_on_read: options.ack_policy == Some(AckPolicy::Auto),
             has_logged_nack: false,
             joins_batches: false,
             read_mode: ReadMode::Unknown,
@@ -116,6 +118,7 @@ impl Subscription {
             last_topic: None,
             unacked: None,
             settled: BTreeSet::new(),
+            redeliveries: Redeliveries::default(),
             ended: None,
             is_removed: false,
         };
@@ -194,8 +197,8 @@ impl Subscription {
     /// # }
     /// ```
     ///
-    /// Each call acks the messages before, unless they were [nacked](Self::nack), so that the broker
-    /// sends more. With [`AckPolicy::Manual`], messages of a queue are not acked.
+    /// In a queue with [`AckPolicy::Auto`], each call acks the messages before, unless they were
+    /// [nacked](Self::nack).
     ///
     /// In a biased `select!` over queues of one client, the backlog of an earlier branch goes first.
     ///
@@ -208,8 +211,8 @@ impl Subscription {
     /// subscription has ended.
     ///
     /// It is like [`next`](Self::next), and can be mixed with it, but costs nothing for each
-    /// message: they are read as slices of the buffer that they came in. The next call acks all of
-    /// them that were not nacked.
+    /// message: they are read as slices of the buffer that they came in. With [`AckPolicy::Auto`],
+    /// the next call acks all of them that were not nacked.
     ///
     /// Batches of a queue begin with one message, and grow as long as that costs the program little
     /// time. The ack timeout applies to a whole batch. Its messages were published together, unless
@@ -388,12 +391,12 @@ impl Subscription {
         let annotation = current.annotation.clone();
         let payload = current.block.slice(payload);
         let bytes = encoded_len(payload.len());
-        if routing == Routing::Queue
-            && !self.claim(Unacked { seq, count: 1, conn, bytes }, self.generation)
-        {
-            return None;
-        }
-        Some(Delivery { seq, redelivered, payload, conn, annotation })
+        let serial = if routing == Routing::Queue {
+            self.claim(Unacked { seq, count: 1, conn, bytes }, redelivered, self.generation)?
+        } else {
+            0
+        };
+        Some(Delivery { seq, redelivered, payload, conn, serial, annotation })
     }
 
     /// Returns the messages of the current block that are left. In a queue, further blocks may follow.
@@ -406,7 +409,8 @@ impl Subscription {
         current.seq = end;
         let annotation = current.annotation.clone();
         let head = BatchPart { redelivered, block, annotation };
-        let mut batch = DeliveryBatch { first: seq, count, conn, head, rest: Vec::new() };
+        let mut batch =
+            DeliveryBatch { first: seq, count, conn, serial: 0, head, rest: Vec::new() };
         if routing == Routing::Fanout {
             return Some(batch);
         }
@@ -417,7 +421,9 @@ impl Subscription {
             self.join_blocks(&mut batch);
         }
         let bytes = batch.rest.iter().chain([&batch.head]).map(|part| part.block.len()).sum();
-        self.claim(Unacked { seq, count: batch.count, conn, bytes }, generation).then_some(batch)
+        let messages = Unacked { seq, count: batch.count, conn, bytes };
+        batch.serial = self.claim(messages, redelivered, generation)?;
+        Some(batch)
     }
 
     /// Adds the blocks of a queue whose numbers follow those of a batch.
@@ -457,17 +463,25 @@ impl Subscription {
         }
     }
 
-    /// Returns whether the user may have these messages of a queue, and acks those before them.
-    fn claim(&mut self, messages: Unacked, generation: u64) -> bool {
+    /// Returns the serial of these messages of a queue if the user may have them, and acks those before them.
+    fn claim(&mut self, messages: Unacked, redelivered: u8, generation: u64) -> Option<u32> {
         if !self.settled.is_empty() {
             self.ack_previous();
         }
         let (is_claimed, notice) = self.inbox.claim(self.unacked.take(), &messages, generation);
         self.schedule_acks(notice);
-        if is_claimed && self.ack_policy == AckPolicy::Auto {
+        if !is_claimed {
+            return None;
+        }
+        if self.acks_on_read && redelivered > 0 {
+            // The earlier ones are acked.
+            self.redeliveries.clear();
+        }
+        let serial = if redelivered > 0 { self.redeliveries.on_take(&messages) } else { 0 };
+        if self.acks_on_read {
             self.unacked = Some(messages);
         }
-        is_claimed
+        Some(serial)
     }
 
     /// Acks the current block of a fanout topic when the user has got all of its messages.
@@ -505,7 +519,7 @@ impl Subscription {
     /// # let broker = Broker::start(registry.clone(), None, Config { topics, ..Config::default() })?;
     /// # let addr = broker.listen(&"tcp://127.0.0.1:0".parse()?).await?;
     /// # let client = Client::connect(registry, [addr], ClientConfig::default()).await?;
-    /// let mut tasks = client.subscribe_to("tasks").await?;
+    /// let mut tasks = client.subscribe_to("tasks").ack_policy(AckPolicy::Manual).await?;
     /// client.publish_to("tasks", "work").await?;
     /// if let Some(SubscriptionEvent::Message(task)) = tasks.next().await {
     ///     match std::str::from_utf8(&task.payload) {
@@ -518,18 +532,22 @@ impl Subscription {
     /// ```
     ///
     /// A message can be acked once, over the conn that it came over. If that is lost, the broker
-    /// redelivers the message.
+    /// redelivers the message. An ack after the ack timeout still completes the job, since it is done.
     pub fn ack(&mut self, delivery: &Delivery) {
         self.settle(delivery, AckKind::Done);
     }
 
     /// Nacks a message of a queue, so that it is redelivered after its [`Backoff`](crate::Backoff), to
-    /// another consumer if one is free. Otherwise like [`ack`](Self::ack).
+    /// another consumer if one is free. It has no effect once the delivery has timed out or its conn is lost.
     ///
     /// With [`AckPolicy::Auto`], call it before you ask for the next message, which acks this one. A
     /// later nack has no effect, and the first one logs a warning.
     pub fn nack(&mut self, delivery: &Delivery) {
-        self.settle(delivery, AckKind::GiveBack);
+        if self.redeliveries.has_later(delivery) {
+            tracing::debug!(topic = %self.topic(), seq = delivery.seq, "a late nack is ignored");
+        } else {
+            self.settle(delivery, AckKind::GiveBack);
+        }
     }
 
     /// Says that the program still works on a message of a queue, so that its
@@ -545,18 +563,21 @@ impl Subscription {
     ///     while tokio::time::timeout(Duration::from_secs(10), &mut work).await.is_err() {
     ///         jobs.in_progress(&job);
     ///     }
+    ///     jobs.ack(&job);
     /// }
     /// # }
     /// ```
     ///
-    /// It has no effect once the message has timed out or its conn is lost.
+    /// It has no effect once the delivery has timed out or its conn is lost.
     pub fn in_progress(&self, delivery: &Delivery) {
-        self.schedule_acks(self.inbox.in_progress(delivery.conn, delivery.seq));
+        if !self.redeliveries.has_later(delivery) {
+            self.schedule_acks(self.inbox.in_progress(delivery.conn, delivery.seq));
+        }
     }
 
     fn settle(&mut self, delivery: &Delivery, kind: AckKind) {
         let Delivery { seq, conn, ref payload, .. } = *delivery;
-        if self.ack_policy == AckPolicy::Auto {
+        if self.acks_on_read {
             if !self.unacked.as_ref().is_some_and(|unacked| unacked.contains(conn, seq)) {
                 let is_lost = kind == AckKind::GiveBack && self.routing() == Routing::Queue;
                 if is_lost && !replace(&mut self.has_logged_nack, true) {
@@ -572,6 +593,7 @@ impl Subscription {
                 return;
             }
         }
+        self.redeliveries.on_settled(delivery);
         let bytes = encoded_len(payload.len());
         self.schedule_acks(self.inbox.settle(kind, Unacked { seq, count: 1, conn, bytes }));
     }
@@ -579,7 +601,7 @@ impl Subscription {
     /// Before the user waits, acks of a queue are sent at once: the broker may wait for them.
     fn flush(&self) {
         if self.inbox.has_unsent_acks() {
-            self.handle.schedule_acks(None, AckTiming::Now);
+            self.handle.inner().schedule_acks(None, AckTiming::Now);
         }
     }
 
@@ -592,8 +614,8 @@ impl Subscription {
         self.ended
     }
 
-    /// Acks the last message unless it was nacked, and unsubscribes. Waits until the broker has
-    /// replied, or for a timeout.
+    /// Unsubscribes, and waits until the broker has replied, or for a timeout. With [`AckPolicy::Auto`],
+    /// it first acks the last message unless that was nacked.
     ///
     /// If the future is dropped, the subscription ends anyway.
     pub async fn unsubscribe(mut self) {
@@ -609,7 +631,7 @@ impl Subscription {
 
     /// Unsubscribes once. Returns whether the broker will reply.
     fn start_unsubscribe(&mut self) -> bool {
-        !replace(&mut self.is_removed, true) && self.handle.remove_subscription(&self.inbox)
+        !replace(&mut self.is_removed, true) && self.handle.inner().remove_subscription(&self.inbox)
     }
 }
 
@@ -636,6 +658,7 @@ fn subscribe_error(ended: Ended, topic: &TopicName) -> SubscribeError {
     match ended {
         Ended::Broker(reason) => SubscribeError::Ended(reason),
         Ended::Closed => SubscribeError::Closed,
+        Ended::NoAckPolicy => SubscribeError::NoAckPolicy(topic.clone()),
         Ended::Refused(RefusedWhy::AlreadySubscribed) => SubscribeError::Already(topic.clone()),
         Ended::Refused(why) => SubscribeError::Refused(why),
     }

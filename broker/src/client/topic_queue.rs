@@ -42,6 +42,12 @@ pub(super) struct TopicQueue {
     sent_bytes: u64,
     credit: u64,
     window: u64,
+    /// What the last Credit has said.
+    last_credit: Option<u64>,
+    /// Whether the broker has said since its last Pong that messages wait for room in the topic.
+    is_full: bool,
+    /// At most so many bytes have gone to the topic from the queue of named messages. Its credit counts them too.
+    pub(super) named_bytes: u64,
     /// Only if the messages name their topics. It takes the place of credit.
     named: Option<NamedWindows>,
     /// The length of the longest message that the topic is known to accept. Longer ones are sent in
@@ -92,6 +98,9 @@ impl TopicQueue {
             sent_bytes: 0,
             credit: limits.map_or(0, |limits| limits.window),
             window: limits.map_or(0, |limits| limits.window),
+            last_credit: None,
+            is_full: false,
+            named_bytes: 0,
             named: None,
             max_accepted_len: 0,
             max_probed_len: 0,
@@ -229,6 +238,11 @@ impl TopicQueue {
         self.may_send(len as u64).then_some(PUBLISH_HEADER_LEN + len)
     }
 
+    /// Returns the topic of the next frame, if its message names one.
+    pub(super) fn next_topic(&self) -> Option<&str> {
+        self.closed.front()?.name.as_deref()?.split(' ').next()
+    }
+
     /// Returns whether there is credit for a block. The broker grants more when half of the window
     /// is used. So a block that is longer than half the window could wait for ever behind a short
     /// one. To prevent this, it may exceed the credit while more than half the window is left.
@@ -283,8 +297,8 @@ impl TopicQueue {
         if max_len < self.open.len() {
             self.close_block();
         }
-        let is_too_long = |next: &Pending| max_len < next.block.bytes().len();
-        while let Some(pending) = pop_if(&mut self.closed, is_too_long) {
+        let is_too_long = |next: &mut Pending| max_len < next.block.bytes().len();
+        while let Some(pending) = self.closed.pop_front_if(is_too_long) {
             if let Some(named) = &mut self.named {
                 named.on_dropped(&pending, self.window, &mut self.closed);
             } else if pending.block.count() > 1 {
@@ -305,9 +319,10 @@ impl TopicQueue {
         let max_credit =
             self.sent_bytes.saturating_add(self.window.saturating_mul(MAX_CREDIT_WINDOWS));
         self.credit = self.credit.max(through.min(max_credit));
-        let accepted = through.saturating_sub(self.window);
-        let is_accepted = |sent: &SentBlock| sent.receipt.is_none() && sent.end <= accepted;
-        while let Some(sent) = pop_if(&mut self.sent, is_accepted) {
+        self.is_full |= self.last_credit.replace(through) == Some(through);
+        let accepted = through.saturating_sub(self.window + self.named_bytes);
+        let is_accepted = |sent: &mut SentBlock| sent.receipt.is_none() && sent.end <= accepted;
+        while let Some(sent) = self.sent.pop_front_if(is_accepted) {
             stats.on_accepted(u64::from(sent.messages));
         }
     }
@@ -323,7 +338,7 @@ impl TopicQueue {
         self.on_reply(receipt);
         let Some(at) = self.position(receipt) else { return };
         let mut before = 0;
-        while let Some(sent) = pop_if(&mut self.sent, |sent| sent.receipt.is_none()) {
+        while let Some(sent) = self.sent.pop_front_if(|sent| sent.receipt.is_none()) {
             before += 1;
             stats.on_accepted(u64::from(sent.messages));
         }
@@ -427,21 +442,28 @@ impl TopicQueue {
     }
 
     /// Handles a Pong: the broker has read everything that was sent before its Ping. With `None`,
-    /// everything.
-    pub(super) fn on_pong(&mut self, before: Option<Instant>, stats: &mut ClientStats) {
-        self.sent.retain(|sent| {
-            let is_read = before.is_none_or(|before| sent.at < before);
-            let is_told = sent.receipt.is_none() && is_read;
-            if is_told {
+    /// everything. Returns whether some of that still waits for room.
+    pub(super) fn on_pong(&mut self, before: Option<Instant>, stats: &mut ClientStats) -> bool {
+        let is_full = std::mem::take(&mut self.is_full);
+        self.sent.retain_mut(|sent| {
+            let is_read = sent.receipt.is_none() && before.is_none_or(|before| sent.at < before);
+            if is_read && is_full {
+                // The broker still has the block, so it does not expire.
+                sent.at = before.unwrap_or(sent.at);
+            } else if is_read {
                 stats.on_accepted(sent.messages.into());
             }
-            !is_told
+            !is_read || is_full
         });
+        is_full && !self.sent.is_empty()
     }
 
     /// Handles a new conn.
     pub(super) fn opened(&mut self, limits: PublishLimits) {
         self.sent_bytes = 0;
+        self.last_credit = None;
+        self.is_full = false;
+        self.named_bytes = 0;
         self.credit = limits.window;
         self.window = limits.window;
         self.max_block_len = limits.max_block_len(&self.topic).min(MAX_BLOCK_LEN);
@@ -517,10 +539,6 @@ impl Pending {
 pub(super) enum PublishAckMode {
     Nothing,
     Receipt,
-}
-
-fn pop_if<T>(queue: &mut VecDeque<T>, predicate: impl FnOnce(&T) -> bool) -> Option<T> {
-    queue.front().is_some_and(predicate).then(|| queue.pop_front()).flatten()
 }
 
 fn ack_future(acks: &mut Option<PublishAckRange>, index: u32) -> PublishAckFuture {

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     Routing, TopicName,
     server::{BrokerInner, ByName, ClientConn, Deferred, TopicLookup, is_sparse},
+    topic::Flow,
     wire::{RefusedWhy, SubscriptionName},
 };
 
@@ -176,7 +177,7 @@ impl Subscriptions {
             if !state.admits_subscriber(conn) {
                 return Err(RefusedWhy::NotAllowed);
             }
-            state.topic.subscribe(now, conn.id, QUEUE_WINDOW, None, out)?;
+            state.topic.subscribe(now, conn.id, QUEUE_WINDOW, Flow::Push, None, out)?;
             conn.set_subscribed(topic, true);
             Ok(1)
         })

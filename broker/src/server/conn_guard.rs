@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{BrokerInner, close_reason::CloseReason, conn::ClientConn, deferred::Deferred};
-use crate::CutReason;
+use crate::{CutReason, topic::Cause};
 
 /// An admitted conn. Dropping this removes the conn from all topics and from the table of conns.
 pub(crate) struct ConnGuard {
@@ -21,7 +21,10 @@ impl ConnGuard {
         let id = self.conn.id;
         let mut deferred = Deferred::new(&self.inner);
         for topic in topics.iter().filter(|topic| self.conn.is_subscribed(topic)) {
-            deferred.with(topic, |state, now, out| state.topic.unsubscribe_closed(now, id, out));
+            // The kernel also closes a conn after a crash.
+            deferred.with(topic, |state, now, out| {
+                state.topic.end_subscription(now, id, Cause::Crash, out)
+            });
             self.conn.set_subscribed(topic, false);
         }
         self.leave_patterns(&mut deferred);

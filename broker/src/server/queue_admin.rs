@@ -15,7 +15,10 @@ use crate::{
     topic::{Output, Topic},
 };
 
-/// A job that has used its deliveries, and that its queue now tries only seldom.
+/// A job that has used its deliveries, and that its queue now tries only while no new job waits.
+///
+/// A nacked job is due again after the last delay of the [`Backoff`](crate::Backoff). Of the jobs that have
+/// crashed or hung their workers, the queue tries one at a time, and pauses for that delay after a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ParkedJob {

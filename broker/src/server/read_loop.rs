@@ -16,13 +16,13 @@ use super::{
     crossing::{Outgoing, add_to_receipt},
     deferred::Deferred,
     limit_log::Limit,
-    shared_topic::{SharedTopic, TopicState},
+    shared_topic::TopicState,
     topic_lookup::TopicLookup,
     trust::Trust,
 };
 use crate::{
     Access, CutReason, Stats, TopicName,
-    topic::Output,
+    topic::{Flow, Output, Topic},
     wire::{
         Block, BrokerFrame, ClientFrame, Deliver, EndReason, InProgress, LENGTH_PREFIX_LEN,
         Publish, Pull, RefusedWhy, Subscribe, SubscriptionName,
@@ -196,29 +196,33 @@ impl<'a> ReadLoop<'a> {
                 }
             }
             ClientFrame::Seen { topic, through } => {
-                let seen = |_: &_, state: &mut TopicState, now, out: &mut _| {
-                    state.topic.seen(now, id, (0, through), out)
-                };
-                self.ack(topic, seen);
+                self.ack(topic, |topic, now, out| topic.seen(now, id, (0, through), out));
             }
             ClientFrame::Settle { topic, verdict, runs } => {
-                let settled = |_: &_, state: &mut TopicState, now, out: &mut _| {
-                    state.topic.settle(now, id, verdict, &runs, out)
-                };
-                self.ack(topic, settled);
+                self.ack(topic, |topic, now, out| topic.settle(now, id, verdict, &runs, out));
             }
-            ClientFrame::Ping { token } => {
-                self.deferred.send(self.conn, BrokerFrame::Pong { token }.encode());
-            }
+            ClientFrame::Ping { token } => self.ping(token),
         }
         Ok(())
+    }
+
+    /// Replies to a Ping. The client takes the Pong to confirm its messages, except where it is told otherwise.
+    fn ping(&mut self, token: u64) {
+        let id = self.conn.id;
+        for topic in self.conn.known_topics() {
+            self.extra_cost += TOPIC_COST;
+            if topic.lock().topic.has_parked_from(id) {
+                self.deferred.with(&topic, |state, _, out| state.topic.report_parked(id, out));
+            }
+        }
+        self.deferred.send(self.conn, BrokerFrame::Pong { token }.encode());
     }
 
     fn pull(&mut self, frame: &Bytes) -> Result<(), CloseReason> {
         let pull = Pull::decode(frame)
             .map_err(|error| self.protocol_error(RefusedWhy::Malformed, &error.to_string()))?;
         let id = self.conn.id;
-        self.ack(pull.topic, |_, state, now, out| state.topic.pull(now, id, &pull, out));
+        self.ack(pull.topic, |queue, now, out| queue.pull(now, id, &pull, out));
         Ok(())
     }
 
@@ -226,7 +230,7 @@ impl<'a> ReadLoop<'a> {
         let InProgress { topic, runs } = InProgress::decode(frame)
             .map_err(|error| self.protocol_error(RefusedWhy::Malformed, &error.to_string()))?;
         let id = self.conn.id;
-        self.ack(topic, |_, state, now, out| state.topic.in_progress(now, id, &runs, out));
+        self.ack(topic, |queue, now, out| queue.in_progress(now, id, &runs, out));
         Ok(())
     }
 
@@ -333,9 +337,9 @@ impl<'a> ReadLoop<'a> {
             };
         }
         let inner = self.inner.clone();
-        let wants_pulls = self.wants_pulls;
+        let flow = if self.wants_pulls { Flow::Pull } else { Flow::Push };
         let max_subscriptions = self.inner.limits().max_subscriptions;
-        self.with_or_refuse(name, |topic, state, now, out| {
+        let subscribed = self.topics.with(name, &mut self.deferred, |topic, state, now, out| {
             if !conn.identity().is_in(&state.subscribe) {
                 return Err(RefusedWhy::NotAllowed);
             }
@@ -350,14 +354,11 @@ impl<'a> ReadLoop<'a> {
                     max_subscriptions,
                 )?;
             }
-            if wants_pulls {
-                state.topic.subscribe_with_pulls(now, conn.id, window, resume, out)?;
-            } else {
-                state.topic.subscribe(now, conn.id, window, resume, out)?;
-            }
+            state.topic.subscribe(now, conn.id, window, flow, resume, out)?;
             conn.set_subscribed(topic, true);
             Ok(())
         });
+        subscribed.unwrap_or_else(|why| self.refuse(why, name, None, 0));
     }
 
     fn unsubscribe(&mut self, name: &str) {
@@ -370,11 +371,12 @@ impl<'a> ReadLoop<'a> {
             }
             return;
         }
-        self.with_or_refuse(name, |topic, state, now, out| {
+        let ended = self.topics.with(name, &mut self.deferred, |topic, state, now, out| {
             state.topic.unsubscribe(now, conn.id, out)?;
             conn.set_subscribed(topic, false);
             Ok(())
         });
+        ended.unwrap_or_else(|why| self.refuse(why, name, None, 0));
     }
 
     /// Acks messages. If the subscription has ended in the meantime, the client has done nothing
@@ -382,49 +384,17 @@ impl<'a> ReadLoop<'a> {
     fn ack(
         &mut self,
         name: &str,
-        work: impl FnOnce(
-            &Arc<SharedTopic>,
-            &mut TopicState,
-            Instant,
-            &mut Vec<Output>,
-        ) -> Result<(), RefusedWhy>,
+        work: impl FnOnce(&mut Topic, Instant, &mut Vec<Output>) -> Result<(), RefusedWhy>,
     ) {
-        match self.with(name, work) {
+        let work =
+            |_: &_, state: &mut TopicState, now, out: &mut _| work(&mut state.topic, now, out);
+        match self.topics.with(name, &mut self.deferred, work) {
             Ok(()) => (),
             Err(RefusedWhy::NotSubscribed | RefusedWhy::UnknownTopic) => {
                 self.inner.counters.late_confirmations.add(1);
             }
             Err(why) => self.refuse(why, name, None, 0),
         }
-    }
-
-    /// Calls `work` with a topic, and sends a refusal if it fails.
-    fn with_or_refuse(
-        &mut self,
-        name: &str,
-        work: impl FnOnce(
-            &Arc<SharedTopic>,
-            &mut TopicState,
-            Instant,
-            &mut Vec<Output>,
-        ) -> Result<(), RefusedWhy>,
-    ) {
-        if let Err(why) = self.with(name, work) {
-            self.refuse(why, name, None, 0);
-        }
-    }
-
-    fn with(
-        &mut self,
-        name: &str,
-        work: impl FnOnce(
-            &Arc<SharedTopic>,
-            &mut TopicState,
-            Instant,
-            &mut Vec<Output>,
-        ) -> Result<(), RefusedWhy>,
-    ) -> Result<(), RefusedWhy> {
-        self.topics.with(name, &mut self.deferred, work)
     }
 
     fn refuse(&mut self, why: RefusedWhy, name: &str, receipt: Option<u64>, messages: u32) {
@@ -465,7 +435,7 @@ impl<'a> ReadLoop<'a> {
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// What handling a frame costs beyond its length, in bytes.
 const FRAME_OVERHEAD: usize = 512;
-/// What it costs to subscribe to one more topic that a pattern covers, in bytes.
+/// What one more topic costs that a pattern covers or a Ping checks, in bytes.
 const TOPIC_COST: usize = 512;
 /// After this many bytes, the read loop yields to other tasks.
 const MAX_BYTES_PER_TURN: usize = 256 << 10;

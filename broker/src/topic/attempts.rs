@@ -24,8 +24,10 @@ pub(super) struct Attempts {
     pub(super) is_reserved: bool,
     /// Whether it is parked, or is being tried as a parked job.
     pub(super) is_parked: bool,
-    /// How many of those tries have done harm. Each doubles its rest.
-    pub(super) rests: u8,
+    /// Whether its last failure has ended or held its worker.
+    pub(super) is_costly: bool,
+    /// How many tries in a row have failed like that since it was parked.
+    pub(super) costly_tries: u8,
     /// Whether a program is known to have taken it.
     pub(super) was_taken: bool,
     /// Whether a consumer may still ack an earlier delivery.
@@ -53,7 +55,7 @@ pub(super) enum Doubt {
 
 /// Why a delivery has ended without an ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// The conn of the consumer has ended without notice.
     Crash,
     /// The consumer has unsubscribed or closed.
@@ -116,6 +118,9 @@ impl Attempts {
             return Next::Return;
         }
         self.counted = self.counted.saturating_add(1);
+        self.is_costly = cause != Cause::Nack;
+        self.costly_tries =
+            if self.is_costly && self.is_parked { self.costly_tries.saturating_add(1) } else { 0 };
         let delay = config.backoff.delay(self.counted);
         if self.counted < config.deliveries() {
             // A deployment is no reason to wait. But a program may also leave because its database is down.
@@ -127,7 +132,7 @@ impl Attempts {
         if !is_certain && self.counted == config.deliveries() {
             Next::Redeliver(delay)
         } else if keeps_all || doubt == Doubt::OtherLastDelivery || taken < Taken::Probably {
-            // Parked jobs are tried one at a time, which shows the one that ends its consumer.
+            // Such jobs are tried one at a time, which shows the one that ends its consumer.
             Next::Park
         } else {
             Next::GiveUp

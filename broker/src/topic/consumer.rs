@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     TopicStats,
-    wire::{Block, Pull, PullState},
+    wire::{AckKind, Block, ClientFrame, Pull, PullState},
 };
 
 /// Consecutive messages of one block.
@@ -26,7 +26,7 @@ pub(super) struct MessageRange {
 
 /// How a consumer gets its messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flow {
+pub(crate) enum Flow {
     /// It asks for them, and reports which ones its program has taken.
     Pull,
     /// The queue fills its window. Only the order of its acks shows what its program has taken.
@@ -67,8 +67,10 @@ pub(super) struct Consumer {
     sent_at_ack: u64,
     /// The number of the message at which its program seems to hang.
     hangs_at: Option<u64>,
-    /// Whether a parked job has timed out, and its program has shown no progress since.
-    pub(super) hangs_with_try: bool,
+    /// When a parked job has timed out, if its program has shown no progress since.
+    pub(super) held_since: Option<Instant>,
+    /// Nacks that may be meant for a delivery that has timed out. The next Pull shows whether they are.
+    pub(super) unclear_nacks: Vec<(u64, u32)>,
     /// Its failures since its last ack. Messages that fail together count once.
     pub(super) failures: u8,
     /// The queue's turn at its last failure, or when it has subscribed.
@@ -149,7 +151,8 @@ impl Consumer {
             progress_at: None,
             sent_at_ack: 0,
             hangs_at: None,
-            hangs_with_try: false,
+            held_since: None,
+            unclear_nacks: Vec::new(),
             failures: 0,
             failed_in_turn: turn,
             absent_reviews: 0,
@@ -186,6 +189,11 @@ impl Consumer {
     /// Returns whether its program waits for the next message that is assigned.
     pub(super) fn awaits_next(&self) -> bool {
         self.awaited == Some(self.assigned)
+    }
+
+    /// Returns whether its program still hangs with a parked job, so that no other one should be risked.
+    pub(super) fn is_held(&self, now: Instant) -> bool {
+        !self.awaits_next() && self.held_since.is_some_and(|since| now < since + HELD_TIMEOUT)
     }
 
     /// Returns whether its program can be expected to take another message.
@@ -283,6 +291,7 @@ impl Consumer {
     /// the consumer does not have all messages.
     pub(super) fn settle(
         &mut self,
+        verdict: AckKind,
         runs: &[(u64, u32)],
         now: Instant,
         context: &mut TopicContext,
@@ -293,6 +302,18 @@ impl Consumer {
             if self.unacked.remove_run(first, count, &mut settled) < count {
                 on_unknown((first, count));
             }
+        }
+        if verdict == AckKind::GiveBack && self.flow == Flow::Pull {
+            // A late nack may cross the redelivery on its way.
+            let is_unclear = |range: &mut SentRange| {
+                range.deadline.is_none() && range.messages.attempts.has_timed_out
+            };
+            for range in settled.extract_if(.., is_unclear) {
+                self.unclear_nacks.push((range.messages.first, range.messages.block.count()));
+                self.unacked.insert(range);
+            }
+            // Any further messages come again when they time out.
+            self.unclear_nacks.truncate(ClientFrame::MAX_RUNS);
         }
         // The ack of a quick message comes before the Pull that reports it as taken.
         for range in settled.iter().filter(|range| range.deadline.is_none()) {
@@ -357,7 +378,7 @@ impl Consumer {
         self.unacked.mark_taken(self.taken, now + context.config.ack_timeout, &mut context.stats);
         self.progress_at = Some(now);
         self.hangs_at = None;
-        self.hangs_with_try = false;
+        self.held_since = None;
         self.absent_reviews = 0;
     }
 
@@ -438,6 +459,8 @@ impl Consumer {
 
 /// A consumer with as many unsent bytes gets no more messages.
 const MAX_UNSENT_BYTES: u64 = 64 << 10;
+/// A worker may hang for good, and other parked jobs still need their tries.
+const HELD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// After so many, which take a minute, no message waits for the consumer.
 const MAX_ABSENT_REVIEWS: u8 = 12;
 /// After so many failures in a row, a consumer is broken. By default, one bad message causes fewer.

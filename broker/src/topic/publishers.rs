@@ -113,6 +113,21 @@ impl Publishers {
         }
     }
 
+    /// Sends a conn with parked messages its exact credit, twice. The repeat says that the rest still waits,
+    /// and changes nothing for a client that does not know this.
+    pub(super) fn report_parked(
+        &mut self,
+        context: &TopicContext,
+        conn: ConnId,
+        out: &mut Vec<Output>,
+    ) {
+        if let Some(credit) = self.credits.get_mut(&conn).filter(|credit| credit.parked != 0) {
+            credit.granted = credit.accepted + self.window;
+            let frame = Output::Send(conn, context.credit(credit.granted));
+            out.extend([frame.clone(), frame]);
+        }
+    }
+
     /// Checks whether a conn may park a block. It may while any of its window is left, even if the
     /// block is longer. Blocks with receipts have several windows, unless memory is short.
     pub(super) fn may_park(

@@ -35,8 +35,6 @@ pub(super) struct Queue {
     parked: ParkedJobs,
     /// The parked jobs, including those that are being tried.
     parked_size: Traffic,
-    /// The messages up to this number go before the next try of a parked job, as if that had been published.
-    tries_behind: u64,
     /// The numbers of the messages that have timed out and are still here. A late ack ends them.
     timed_out: BTreeSet<u64>,
     /// All messages: unassigned, parked, unsent and unacked.
@@ -135,7 +133,7 @@ impl Queue {
             let excess = self.total.messages.saturating_sub(limits.messages).max(1);
             let count = if limits.bytes < self.total.bytes { 1 } else { excess };
             let count = u32::try_from(count).unwrap_or(u32::MAX);
-            let parked = self.parked.list(0..=u64::MAX, 1).first().map(|job| job.message.first);
+            let parked = self.parked.list(0..=u64::MAX).next().map(|job| job.message.first);
             let parked = parked.and_then(|seq| self.parked.remove(seq));
             let Some(dropped) = parked.or_else(|| self.unassigned.pop_oldest(count)) else {
                 return;
@@ -150,6 +148,7 @@ impl Queue {
         self.total.sub(range.block.count(), range.block.payload());
         if range.attempts.is_parked {
             self.parked_size.sub(1, range.block.payload());
+            self.parked.end_try(range.first);
         }
         if range.attempts.has_timed_out {
             for seq in range.first..=range.last() {
@@ -235,7 +234,13 @@ impl Queue {
         if consumer.has_asked && !had_asked {
             self.set_asking(context, self.asking + 1, out);
         }
-        returned.into_iter().for_each(|range| self.put_back(context, now, range));
+        returned.into_iter().for_each(|range| self.put_back(now, range));
+        let nacks = std::mem::take(&mut self.consumers[index].unclear_nacks);
+        if !nacks.is_empty() {
+            self.settle(context, now, conn, AckKind::GiveBack, &nacks, out)?;
+            // The program has not taken these, so it has nacked earlier deliveries.
+            self.consumers[index].unclear_nacks.clear();
+        }
         self.update(index, out);
         self.assign_at(now, out);
         Ok(())
@@ -288,7 +293,7 @@ impl Queue {
         if consumer.failures > 0 && self.departed.len() < MAX_DEPARTED {
             self.departed.push_back(consumer.failures);
         }
-        consumer.take_unsent().into_iter().for_each(|range| self.put_back(context, now, range));
+        consumer.take_unsent().into_iter().for_each(|range| self.put_back(now, range));
         self.assign_at(now, out);
         true
     }
@@ -305,12 +310,12 @@ impl Queue {
         let index = self.consumers.find(conn).ok_or(RefusedWhy::NotSubscribed)?;
         let consumer = &mut self.consumers[index];
         let mut unknown = Vec::new();
-        let settled = consumer.settle(runs, now, context, |run| unknown.push(run));
+        let settled = consumer.settle(verdict, runs, now, context, |run| unknown.push(run));
         match verdict {
             AckKind::Done => {
                 consumer.failures = 0;
-                settled.iter().for_each(|range| self.confirm(context, now, range));
-                unknown.retain(|run| !self.confirm_late(context, now, *run, out));
+                settled.iter().for_each(|range| self.confirm(context, range));
+                unknown.retain(|run| !self.confirm_late(context, *run, out));
             }
             AckKind::GiveBack => {
                 let failure = Failure { taken: Taken::Yes, cause: Cause::Nack };
@@ -324,15 +329,9 @@ impl Queue {
         Ok(())
     }
 
-    fn confirm(&mut self, context: &mut TopicContext, now: Instant, range: &MessageRange) {
+    fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
         self.forget(range);
         context.stats.confirmed += u64::from(range.block.count());
-        if self.parked_size.messages > 0
-            && self.parked.on_ack(range, now, self.round_interval(context))
-        {
-            tracing::debug!(topic = %context.name, "parked jobs are tried, since an outage has ended");
-            self.tries_behind = context.next - 1;
-        }
     }
 
     /// Ends the messages of an acked run that have timed out, wherever they are by now. Returns whether
@@ -340,7 +339,6 @@ impl Queue {
     fn confirm_late(
         &mut self,
         context: &mut TopicContext,
-        now: Instant,
         run: (u64, u32),
         out: &mut Vec<Output>,
     ) -> bool {
@@ -356,7 +354,7 @@ impl Queue {
             if !message.attempts.was_taken {
                 context.stats.delivered.add(1, message.block.payload());
             }
-            self.confirm(context, now, &message);
+            self.confirm(context, &message);
         }
         !late.is_empty()
     }
@@ -455,23 +453,11 @@ impl Queue {
             self.update(index, out);
         }
         self.unassigned.release(|due| due <= now);
-        if self.parked.deadline().is_some_and(|due| due <= now) {
-            self.try_parked(context, now);
-        }
+        self.parked.wake(now, || self.consumers.iter().any(|consumer| consumer.is_held(now)));
         if self.review_at.take_if(|at| *at <= now).is_some() {
             self.review(out);
         }
         self.assign_at(now, out);
-    }
-
-    fn try_parked(&mut self, context: &TopicContext, now: Instant) {
-        let is_busy = self.parked_size != self.parked.size()
-            || self.consumers.iter().any(|consumer| consumer.hangs_with_try);
-        if self.parked.try_one(is_busy, now, self.round_interval(context)) {
-            let seq = self.parked.next().map(|job| job.first);
-            tracing::debug!(topic = %context.name, seq, "a parked job is tried");
-            self.tries_behind = context.next - 1;
-        }
     }
 
     /// Ends the current delays, and limits later ones.
@@ -485,7 +471,9 @@ impl Queue {
         // A timer that is due at once would keep its task busy.
         self.max_delay = Some(max_delay.max(Duration::from_millis(1)));
         self.unassigned.release(|_| true);
-        self.try_parked(context, now);
+        self.parked.set_delay(Duration::ZERO, now);
+        self.parked.wake(now, || false);
+        self.parked.set_delay(self.last_delay(context), now);
         self.assign_at(now, out);
     }
 
@@ -498,7 +486,7 @@ impl Queue {
         if context.config.backoff.is_off() {
             self.unassigned.release(|_| true);
         }
-        self.parked.advance_deadline(now + self.round_interval(context));
+        self.parked.set_delay(self.last_delay(context), now);
         self.trim(context);
         self.assign_at(now, out);
     }
@@ -544,8 +532,8 @@ impl Queue {
             consumer.unsent().for_each(|range| report(conn, range, UndeliveredState::Queued));
         }
         self.unassigned.iter().for_each(|range| report(None, range, UndeliveredState::Held));
-        let parked = self.parked.list(0..=u64::MAX, usize::MAX);
-        parked.into_iter().for_each(|job| report(None, &job.message, UndeliveredState::Held));
+        let parked = self.parked.list(0..=u64::MAX);
+        parked.for_each(|job| report(None, &job.message, UndeliveredState::Held));
     }
 
     pub(super) fn queued_for(&self, conn: ConnId) -> u64 {

@@ -1,16 +1,13 @@
 //! The router of a topic: fanout or queue.
 
-use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
 use super::{
-    Capacity, Cause, ConnId, FetchRemaining, Flow, Output, TopicContext, context::Frame,
-    fanout::Fanout, queue::Queue,
+    Capacity, Cause, ConnId, Output, TopicContext, context::Frame, fanout::Fanout, queue::Queue,
 };
 use crate::{
-    OverflowPolicy, Routing, TopicConfig,
-    stats::{TopicStats, UndeliveredRange},
-    wire::{AckKind, Block, EndReason, RefusedWhy, Resume},
+    OverflowPolicy, Routing,
+    wire::{Block, RefusedWhy},
 };
 
 /// Routes messages to all subscribers or to one of them.
@@ -28,35 +25,11 @@ impl Router {
         }
     }
 
-    pub(super) fn subscribers(&self) -> usize {
-        match self {
-            Self::Fanout(fanout) => fanout.len(),
-            Self::Queue(queue) => queue.len(),
-        }
-    }
-
-    /// Returns whether a conn is subscribed, rather than only subscriptions to patterns, or messages
-    /// are kept for later subscribers.
-    pub(super) fn is_kept(&self) -> bool {
-        match self {
-            Self::Fanout(fanout) => fanout.conns() != 0 || fanout.has_retained(),
-            Self::Queue(queue) => queue.len() != 0,
-        }
-    }
-
     /// Returns whether messages wait for subscribers that come later.
     pub(super) fn holds_messages(&self) -> bool {
         match self {
             Self::Fanout(fanout) => fanout.keeps_messages(),
             Self::Queue(_) => true,
-        }
-    }
-
-    /// Returns the number of the last message that was sent to a subscriber of a fanout topic.
-    pub(super) fn last_sent(&self, conn: ConnId) -> Option<u64> {
-        match self {
-            Self::Fanout(fanout) => fanout.last_sent(conn),
-            Self::Queue(_) => None,
         }
     }
 
@@ -78,27 +51,6 @@ impl Router {
         match self {
             Self::Fanout(fanout) => fanout.room(context.limits()),
             Self::Queue(queue) => queue.room(context),
-        }
-    }
-
-    /// Returns whether there is certainly no room for the first parked message.
-    pub(super) fn is_full(&self) -> bool {
-        match self {
-            Self::Fanout(fanout) => fanout.is_full(),
-            Self::Queue(_) => false,
-        }
-    }
-
-    /// Marks the subscribers without room for the first parked message, which has `parked_len`
-    /// bytes.
-    pub(super) fn mark_full_subscribers(
-        &mut self,
-        context: &TopicContext,
-        now: Instant,
-        parked_len: Option<u64>,
-    ) {
-        if let Self::Fanout(fanout) = self {
-            fanout.mark_full_subscribers(context, now, parked_len);
         }
     }
 
@@ -148,19 +100,6 @@ impl Router {
         Some(std::mem::replace(block, front))
     }
 
-    /// Reports what a leaving subscriber has missed. The messages of a queue's consumer go to
-    /// others.
-    pub(super) fn note_departure(
-        &self,
-        context: &TopicContext,
-        conn: ConnId,
-        into: &mut Vec<UndeliveredRange>,
-    ) {
-        if let Self::Fanout(fanout) = self {
-            fanout.undelivered_for(context, conn, into);
-        }
-    }
-
     /// Numbers and queues a block that has its memory permit already.
     pub(super) fn push(
         &mut self,
@@ -188,32 +127,6 @@ impl Router {
         context.stats.published.add(count, payload);
     }
 
-    /// Checks whether the policy accepts a block that has its memory permit already.
-    pub(super) fn admits(&self, context: &TopicContext, block: &Block) -> Result<(), RefusedWhy> {
-        match self {
-            Self::Queue(queue) if context.config.policy != OverflowPolicy::Block => {
-                queue.admits(context, block)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn subscribe(
-        &mut self,
-        context: &mut TopicContext,
-        now: Instant,
-        conn: ConnId,
-        window: u32,
-        resume: Option<Resume>,
-        out: &mut Vec<Output>,
-    ) -> Result<(), RefusedWhy> {
-        match self {
-            Self::Fanout(fanout) => fanout.subscribe(context, now, conn, window, resume, out),
-            // A consumer has missed nothing: the messages are still there, or went to others.
-            Self::Queue(queue) => queue.subscribe(context, now, conn, window, Flow::Push, out),
-        }
-    }
-
     /// Notes that messages may have come, and drops those that are kept for too long.
     pub(super) fn retain(&mut self, now: Instant) {
         if let Self::Fanout(fanout) = self {
@@ -233,134 +146,6 @@ impl Router {
         match self {
             Self::Fanout(fanout) => fanout.remove(context, conn),
             Self::Queue(queue) => queue.remove(context, now, conn, cause, out),
-        }
-    }
-
-    pub(super) fn seen(
-        &mut self,
-        context: &mut TopicContext,
-        conn: ConnId,
-        messages: (u64, u64),
-        out: &mut Vec<Output>,
-    ) -> Result<(), RefusedWhy> {
-        match self {
-            Self::Fanout(fanout) => fanout.seen(context, conn, messages, out),
-            Self::Queue(queue) => queue.count_ignored(context, conn),
-        }
-    }
-
-    /// Forgets messages that were sent to a subscriber. Returns how many were not acked.
-    pub(super) fn forget_sent(&mut self, conn: ConnId, messages: (u64, u64)) -> u64 {
-        match self {
-            Self::Fanout(fanout) => fanout.forget_sent(conn, messages),
-            Self::Queue(_) => 0,
-        }
-    }
-
-    pub(super) fn settle(
-        &mut self,
-        context: &mut TopicContext,
-        now: Instant,
-        conn: ConnId,
-        verdict: AckKind,
-        runs: &[(u64, u32)],
-        out: &mut Vec<Output>,
-    ) -> Result<(), RefusedWhy> {
-        match self {
-            Self::Fanout(fanout) => fanout.count_ignored(context, conn),
-            Self::Queue(queue) => queue.settle(context, now, conn, verdict, runs, out),
-        }
-    }
-
-    pub(super) fn take(
-        &mut self,
-        context: &mut TopicContext,
-        now: Instant,
-        conn: ConnId,
-        remaining: FetchRemaining,
-        into: &mut Batch,
-        out: &mut Vec<Output>,
-    ) {
-        match self {
-            Self::Fanout(fanout) => fanout.take(context, conn, remaining, into),
-            Self::Queue(queue) => queue.take(context, now, conn, remaining, into, out),
-        }
-    }
-
-    /// Returns whether a subscriber may get more at once. If not, it is notified later.
-    pub(super) fn is_ready(&mut self, conn: ConnId) -> bool {
-        match self {
-            Self::Fanout(fanout) => fanout.is_ready(conn),
-            Self::Queue(queue) => queue.is_ready(conn),
-        }
-    }
-
-    pub(super) fn deadline(&self, config: &TopicConfig) -> Option<Instant> {
-        match self {
-            Self::Fanout(fanout) => fanout.deadline(config),
-            Self::Queue(queue) => queue.deadline(),
-        }
-    }
-
-    pub(super) fn wake(&mut self, context: &mut TopicContext, now: Instant, out: &mut Vec<Output>) {
-        match self {
-            Self::Fanout(fanout) => fanout.wake(context, now, out),
-            Self::Queue(queue) => queue.wake(context, now, out),
-        }
-    }
-
-    pub(super) fn reconfigure(
-        &mut self,
-        context: &mut TopicContext,
-        now: Instant,
-        out: &mut Vec<Output>,
-    ) {
-        match self {
-            Self::Fanout(fanout) => {
-                fanout.reconfigure(context, out);
-                fanout.apply_retention(context, now);
-            }
-            Self::Queue(queue) => queue.reconfigure(context, now, out),
-        }
-    }
-
-    pub(super) fn end(
-        &mut self,
-        context: &mut TopicContext,
-        reason: EndReason,
-        out: &mut Vec<Output>,
-    ) {
-        match self {
-            Self::Fanout(fanout) => fanout.end(context, reason, out),
-            Self::Queue(queue) => queue.end(context, reason, out),
-        }
-    }
-
-    pub(super) fn is_drained(&self) -> bool {
-        match self {
-            Self::Fanout(fanout) => fanout.is_drained(),
-            Self::Queue(queue) => queue.is_drained(),
-        }
-    }
-
-    pub(super) fn undelivered(&self, context: &TopicContext, into: &mut Vec<UndeliveredRange>) {
-        match self {
-            Self::Fanout(fanout) => fanout.undelivered(context, into),
-            Self::Queue(queue) => queue.undelivered(context, into),
-        }
-    }
-
-    pub(super) fn count(&self, stats: &mut TopicStats) {
-        match self {
-            Self::Fanout(fanout) => fanout.count(stats),
-            Self::Queue(queue) => queue.count(stats),
-        }
-    }
-
-    pub(super) fn queued_for(&self, conn: ConnId) -> u64 {
-        match self {
-            Self::Fanout(fanout) => fanout.queued_for(conn),
-            Self::Queue(queue) => queue.queued_for(conn),
         }
     }
 }

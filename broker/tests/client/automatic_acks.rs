@@ -1,8 +1,8 @@
-//! With the default `AckPolicy`, a job comes again unless the program has finished it.
+//! With `AckPolicy::Auto`, a job comes again unless the program has finished it.
 
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
-use rumormill_broker::{Client, Subscription, SubscriptionEvent};
+use rumormill_broker::{AckPolicy, Client, Subscription, SubscriptionEvent};
 use rumormill_testkit::{Warnings, soon};
 use tokio::time::timeout;
 
@@ -31,7 +31,7 @@ async fn drain(jobs: &mut Subscription) -> Vec<u64> {
 #[tokio::test(start_paused = true)]
 async fn a_nacked_job_comes_again() {
     let (server, client) = backlog(3).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let warnings = Warnings::capture();
     let first = message(&mut jobs).await;
     jobs.nack(&first);
@@ -46,7 +46,7 @@ async fn a_nacked_job_comes_again() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_polls_gets_its_nacked_jobs_again() {
     let (_server, client) = backlog(20).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let mut ticks = tokio::time::interval(Duration::from_millis(10));
     let mut done = Vec::new();
     for _ in 0..500 {
@@ -69,7 +69,7 @@ async fn a_stream_does_not_ack_a_nacked_job() {
     use futures_core::Stream;
 
     let (_server, client) = backlog(1).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     for redelivered in 0..2 {
         let next = soon(poll_fn(|context| pin!(&mut jobs).poll_next(context))).await;
         let Some(SubscriptionEvent::Message(job)) = next else { panic!("{next:?}") };
@@ -81,7 +81,7 @@ async fn a_stream_does_not_ack_a_nacked_job() {
 #[tokio::test(start_paused = true)]
 async fn unsubscribing_does_not_ack_a_nacked_job() {
     let (server, client) = backlog(2).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     message(&mut jobs).await;
     let second = message(&mut jobs).await;
     jobs.nack(&second);
@@ -92,7 +92,7 @@ async fn unsubscribing_does_not_ack_a_nacked_job() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_the_program_acks_is_done_without_another_read() {
     let (server, client) = backlog(2).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let first = message(&mut jobs).await;
     jobs.ack(&first);
     drop(jobs);
@@ -102,7 +102,7 @@ async fn a_job_that_the_program_acks_is_done_without_another_read() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_panics_does_not_ack_its_job() {
     let (server, client) = backlog(2).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let worker = tokio::spawn(async move { panic!("{:?}", message(&mut jobs).await) });
     assert!(worker.await.is_err());
     assert_eq!(drain(&mut server.subscribe("queue").await).await, [1, 2]);
@@ -111,7 +111,7 @@ async fn a_worker_that_panics_does_not_ack_its_job() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_read_takes_no_job() {
     let (server, client) = backlog(0).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let polled = poll_fn(|context| Poll::Ready(pin!(jobs.next()).poll(context))).await;
     assert!(polled.is_pending());
     client.publish_to("queue", "job").await.unwrap();
@@ -122,7 +122,7 @@ async fn a_cancelled_read_takes_no_job() {
 #[tokio::test(start_paused = true)]
 async fn a_nack_after_the_automatic_ack_is_logged_once() {
     let (_server, client) = backlog(2).await;
-    let mut jobs = client.subscribe_to("queue").await.unwrap();
+    let mut jobs = client.subscribe_to("queue").ack_policy(AckPolicy::Auto).await.unwrap();
     let first = message(&mut jobs).await;
     message(&mut jobs).await;
     let warnings = Warnings::capture();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill_broker::{
-    ClientConfig, DeliveryBatch, PublishBatch, PublishError, Routing, Subscription,
+    AckPolicy, ClientConfig, DeliveryBatch, PublishBatch, PublishError, Routing, Subscription,
     SubscriptionBatch,
     wire::{AckKind, ClientFrame},
 };
@@ -113,7 +113,7 @@ async fn a_batch_is_accepted_as_far_as_there_is_room() {
 async fn a_batch_of_a_queue_is_acked_as_a_whole() {
     let mut server = ScriptedBroker::new().await;
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let subscribing = client.subscribe_to(topic());
+    let subscribing = client.subscribe_to(topic()).ack_policy(AckPolicy::Auto);
     let (subscription, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Queue, 5, 10));
     let mut subscription = subscription.unwrap();
     peer.send_all(&[delivery(10, 1, &["a", "b", "c"]), delivery(20, 0, &["d"])]).await;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use rumormill_broker::{ClientError, Config, Limits, RequestError, StartAt, TopicConfig};
+use rumormill_broker::{
+    AckPolicy, ClientError, Config, Limits, RequestError, StartAt, TopicConfig,
+};
 use rumormill_testkit::until;
 use tokio::time::advance;
 
@@ -44,7 +46,10 @@ async fn long_histories_give_way_first_and_jobs_never() -> Result<(), ClientErro
         client.publish_to("jobs", vec![0; 10_000]).await?;
     }
     assert_eq!(server.broker.discarded().evicted, 301);
-    assert_eq!(message(&mut client.subscribe_to("jobs").await?).await.payload, "first");
+    assert_eq!(
+        message(&mut client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await?).await.payload,
+        "first"
+    );
     Ok(())
 }
 
@@ -75,7 +80,8 @@ async fn a_request_has_no_responders_only_if_it_is_gone() -> Result<(), ClientEr
     for (topic, entry) in [("jobs", "jobs"), ("kept.a", "kept.>")] {
         let request = tokio::spawn(client.request(topic, "?").into_future());
         until(|| server.broker.stats().topics[entry].published.messages == 1).await;
-        let mut requests = worker.subscribe_to(topic).start(StartAt::Last).await?;
+        let mut requests =
+            worker.subscribe_to(topic).ack_policy(AckPolicy::Auto).start(StartAt::Last).await?;
         let reply_to = message(&mut requests).await.reply_to().expect("a request");
         worker.publish_to(reply_to, "!").await?;
         assert_eq!(request.await.expect("no panic")?.payload, "!");

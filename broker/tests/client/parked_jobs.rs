@@ -42,61 +42,108 @@ async fn a_backlog_is_done_soon_after_an_outage_of_ten_minutes() {
             outage: Some(Fault { time: Duration::ZERO..600 * SECOND, symptom }),
             ..Scenario::new(1_000, SECOND, vec![HEALTHY; 4])
         };
+        // Jobs that have ended their workers are tried one at a time.
+        let pass = if matches!(symptom, Symptom::Crash | Symptom::Close) { 1_000 } else { 250 };
         for job in scenario.run().await.jobs {
-            assert!(job.done_at.unwrap() < (600 + 250 + 120) * SECOND, "{symptom:?}: {job:?}");
+            assert!(job.done_at.unwrap() < (600 + pass + 120) * SECOND, "{symptom:?}: {job:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nacked_jobs_are_done_within_one_pass_and_the_last_delay_however_many_are_bad() {
+    let time = SECOND / 10;
+    // In the last case, jobs arrive until the outage ends, and their redeliveries go first.
+    for (bad_tenths, interval, outage, max_wait) in [
+        (5, Duration::ZERO, 2_000, 75 + 50),
+        (9, Duration::ZERO, 2_000, 75 + 50),
+        (5, 2 * time, 600, 600),
+    ] {
+        let mut scenario = Scenario {
+            queue: TopicConfig::queue(),
+            interval,
+            fails_after: time,
+            outage: Some(Fault { time: Duration::ZERO..outage * SECOND, symptom: Symptom::Nack }),
+            ..Scenario::new(3_000, time, vec![HEALTHY; 4])
+        };
+        for (index, job) in scenario.jobs.iter_mut().enumerate() {
+            job.symptom = (index * 7_919 % 1_009 % 10 < bad_tenths).then_some(Symptom::Nack);
+        }
+        let last = scenario.run().await.jobs.iter().filter_map(|job| job.done_at).max().unwrap();
+        assert!(last < (outage + max_wait) * SECOND, "{bad_tenths}: {last:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_jobs_go_before_parked_ones() {
+    let shop = Shop::with_parked(1_000).await;
+    shop.faults.lock().bad_jobs = None;
+    pass(60 * SECOND).await;
+    shop.publish(GOOD, 40).await;
+    pass(12 * SECOND).await;
+    let stats = shop.stats();
+    assert!(stats.queued == stats.parked_jobs && stats.queued.messages > 500, "{stats:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn parked_jobs_that_crash_or_hang_their_workers_hold_up_no_new_ones() {
     for symptom in [Symptom::Crash, Symptom::Timeout] {
-        let shop = Shop::with_parked(1_000).await;
-        shop.faults.lock().bad_jobs = Some(symptom);
+        let shop = Shop::with_costly(20, symptom).await;
+        let before = shop.stats().delivered.messages;
         for done in 1..=600 {
             shop.publish(GOOD, 1).await;
             pass(SECOND * 11 / 10).await;
             assert_eq!(shop.stats().confirmed, done, "{symptom:?}");
         }
-        assert_eq!(shop.stats().parked_jobs.messages, 1_000);
+        let tries = shop.stats().delivered.messages - before - 600;
+        assert!((6..=14).contains(&tries), "{symptom:?}: {tries}");
+        assert_eq!(shop.stats().parked_jobs.messages, 20);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_parked_job_that_crashes_its_worker_does_not_keep_ending_long_jobs() {
+async fn jobs_that_have_crashed_their_workers_are_tried_one_at_a_time() {
+    let shop = Shop::with_costly(20, Symptom::Crash).await;
+    shop.faults.lock().bad_jobs = None;
+    let start = Instant::now();
+    while let stats = shop.stats()
+        && stats.confirmed < 20
+    {
+        assert!(
+            shop.server.broker.parked_jobs(&name("jobs"), .., 20).unwrap().len() as u64 + 1
+                >= stats.queued.messages
+        );
+        assert!(start.elapsed() < (75 + 20 + 5) * SECOND, "{stats:?}");
+        pass(SECOND / 4).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_nacked_after_its_crashes_is_cheap_again() {
+    let shop = Shop::with_costly(20, Symptom::Crash).await;
+    shop.faults.lock().bad_jobs = Some(Symptom::Nack);
+    pass(80 * SECOND).await;
+    shop.faults.lock().bad_jobs = None;
+    pass((50 + 5) * SECOND).await;
+    assert_eq!(shop.stats().confirmed, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_jobs_are_done_beside_a_parked_job_that_crashes_their_worker() {
     let workers = vec![Worker { slots: 10, ..HEALTHY }];
     let mut scenario = Scenario::new(100, 120 * SECOND, workers);
     scenario.queue = TopicConfig { ack_timeout: 600 * SECOND, ..TopicConfig::queue() };
     scenario.interval = 50 * SECOND;
     scenario.jobs[0].symptom = Some(Symptom::Crash);
-    let runs: usize = scenario.run().await.jobs[1..].iter().map(|job| job.runs.len()).sum();
-    assert!(runs < 150, "{runs}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn parked_jobs_that_hang_are_tried_ever_more_rarely_while_others_succeed() {
-    let shop = Shop::with_parked(100).await;
-    shop.faults.lock().bad_jobs = Some(Symptom::Timeout);
-    let before = shop.stats().delivered.messages;
-    for _ in 0..360 {
-        shop.publish(GOOD, 1).await;
-        pass(10 * SECOND).await;
+    // Each try ends the other jobs of the worker, until these are parked and get their turn.
+    for job in &scenario.run().await.jobs[1..] {
+        assert!(job.done_at.unwrap() < job.accepted_at + 1_200 * SECOND, "{job:?}");
     }
-    let tries = shop.stats().delivered.messages - before - 360;
-    assert!((3..10).contains(&tries), "{tries}");
-
-    // That does not delay the backlog of a later outage.
-    shop.faults.lock().outage = Some(Symptom::Nack);
-    shop.publish(GOOD, 40).await;
-    pass(600 * SECOND).await;
-    shop.faults.lock().outage = None;
-    pass(200 * SECOND).await;
-    assert_eq!(shop.stats().confirmed, 400);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_parked_job_that_hangs_for_good_takes_no_further_worker() {
-    let Shop { server, workers, .. } = Shop::with_parked(1).await;
+    let Shop { server, workers, .. } = Shop::with_costly(4, Symptom::Crash).await;
     drop(workers);
     let mut stuck = JoinSet::new();
     for _ in 0..4 {
@@ -131,17 +178,16 @@ async fn bad_jobs_before_and_after_an_outage_do_not_hide_its_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cleared_backlog_lets_few_bad_jobs_be_tried() {
-    let shop = Shop::with_parked(1_000).await;
-    shop.faults.lock().outage = Some(Symptom::Nack);
-    shop.publish(GOOD, 400).await;
-    pass(600 * SECOND).await;
-    *shop.faults.lock() = Faults { outage: None, bad_jobs: Some(Symptom::Crash) };
-    let before = shop.stats().delivered.messages;
+async fn old_jobs_that_crash_their_workers_do_not_hide_the_backlog_of_an_outage() {
+    let shop = Shop::with_costly(20, Symptom::Crash).await;
+    pass(2_000 * SECOND).await;
+    shop.faults.lock().outage = Some(Symptom::Crash);
+    shop.publish(GOOD, 100).await;
     pass(300 * SECOND).await;
-    assert_eq!(shop.stats().confirmed, 400);
-    let bad_runs = shop.stats().delivered.messages - before - 400;
-    assert!(bad_runs < 30, "{bad_runs}");
+    assert_eq!(shop.stats().parked_jobs.messages, 120);
+    shop.faults.lock().outage = None;
+    pass((75 + 100 + 5) * SECOND).await;
+    assert_eq!(shop.stats().confirmed, 100);
 }
 
 #[tokio::test(start_paused = true)]
@@ -279,6 +325,16 @@ impl Shop {
         let shop = Self::new(TopicConfig::queue()).await;
         shop.publish(BAD, count).await;
         pass(200 * SECOND).await;
+        assert_eq!(shop.stats().parked_jobs.messages, count);
+        shop
+    }
+
+    /// Returns a queue whose parked jobs have crashed or hung their workers, and go on doing so.
+    async fn with_costly(count: u64, symptom: Symptom) -> Self {
+        let shop = Self::new(TopicConfig::queue()).await;
+        shop.faults.lock().bad_jobs = Some(symptom);
+        shop.publish(BAD, count).await;
+        pass(1_500 * SECOND).await;
         assert_eq!(shop.stats().parked_jobs.messages, count);
         shop
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rumormill_broker::{
-    Access, Client, Config, Gap, Limits, OverflowPolicy, PublishError, Receipt, Routing,
+    Access, AckPolicy, Client, Config, Gap, Limits, OverflowPolicy, PublishError, Receipt, Routing,
     SubscribeError, Subscription, SubscriptionEvent, TopicConfig, UndeliveredState,
     wire::{EndReason, GapReason, RefusedWhy},
 };
@@ -28,11 +28,13 @@ async fn publish(client: &Client, topic: &str, message: &str) -> Result<Receipt,
 }
 
 async fn subscribe(client: &Client, topic: &str) -> Result<Subscription, SubscribeError> {
-    soon(client.subscribe_to(topic)).await.map_err(subscribe_error)
+    soon(client.subscribe_to(topic).ack_policy(AckPolicy::Auto)).await.map_err(subscribe_error)
 }
 
 async fn join(client: &Client, topic: &str, group: &str) -> Subscription {
-    soon(client.subscribe_to(topic).group(group)).await.expect("a member")
+    soon(client.subscribe_to(topic).ack_policy(AckPolicy::Auto).group(group))
+        .await
+        .expect("a member")
 }
 
 /// Returns the next message with its topic and number.

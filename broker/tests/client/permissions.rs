@@ -56,7 +56,7 @@ async fn members(server: &TestBroker, topic: &str, group: Option<&str>) -> Vec<u
     let mut readers = Vec::new();
     for number in 1..=3 {
         let client = user(server, number).await;
-        let subscribe = client.subscribe_to(topic);
+        let subscribe = client.subscribe_to(topic).ack_policy(AckPolicy::Auto);
         let subscribe = if let Some(group) = group { subscribe.group(group) } else { subscribe };
         match subscribe.await {
             Ok(_) => readers.push(number),
@@ -135,7 +135,11 @@ async fn dead_letters_are_as_restricted_as_their_queues() {
     }
     let (stranger, worker) = (user(&server, 1).await, user(&server, 2).await);
     let mut all = stranger.subscribe_to(">").await.expect("some topics are open");
-    let mut last = worker.subscribe_to("last").await.expect("listed by all queues");
+    let mut last = worker
+        .subscribe_to("last")
+        .ack_policy(AckPolicy::Auto)
+        .await
+        .expect("listed by all queues");
     let mut wages =
         worker.subscribe_to("wages").ack_policy(AckPolicy::Manual).await.expect("listed");
     publish(&worker, &["wages"]).await;

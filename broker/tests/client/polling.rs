@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumormill_broker::{Subscription, SubscriptionBatch, SubscriptionEvent};
+use rumormill_broker::{AckPolicy, Subscription, SubscriptionBatch, SubscriptionEvent};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -45,7 +45,7 @@ async fn drain(queue: &mut Subscription, max: usize, ms: u64) -> Vec<u64> {
 /// Works on batches until the queue is idle. Returns when the last one was done.
 async fn work_in_batches(backlog: &Backlog, ms_of: fn(u64) -> u64) -> Instant {
     let client = backlog.connect().await;
-    let mut queue = client.subscribe_to("jobs").await.expect("a queue");
+    let mut queue = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.expect("a queue");
     let mut end = Instant::now();
     while let Ok(Some(SubscriptionBatch::Messages(batch))) =
         timeout(Duration::from_secs(60), queue.next_batch()).await
@@ -182,7 +182,8 @@ async fn batches_join_jobs_that_were_published_singly() {
         for number in (1..=300).map(|seq| seq.to_string()) {
             client.publish_to("jobs", number.clone()).header("Number", &number).await.unwrap();
         }
-        let mut queue = client.subscribe_to("jobs").join_batches().await.unwrap();
+        let mut queue =
+            client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).join_batches().await.unwrap();
         pass(Duration::from_millis(pause_ms)).await;
         let mut lens = Vec::new();
         while lens.iter().sum::<usize>() < 300 {
@@ -208,7 +209,8 @@ async fn batches_grow_while_workers_share_a_flow_of_single_jobs() {
     let mut workers = Vec::new();
     for _ in 0..4 {
         let client = backlog.connect().await;
-        let mut queue = client.subscribe_to("jobs").join_batches().await.unwrap();
+        let mut queue =
+            client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).join_batches().await.unwrap();
         workers.push(tokio::spawn(async move {
             while let Some(SubscriptionBatch::Messages(batch)) = queue.next_batch().await {
                 for job in &batch {

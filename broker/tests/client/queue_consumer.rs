@@ -132,7 +132,7 @@ async fn acks_for_messages_of_a_lost_conn_are_not_sent() {
 async fn a_small_window_is_settled_at_once() {
     let mut server = ScriptedBroker::new().await;
     let (client, mut peer) = server.client(ClientConfig::default()).await;
-    let subscribing = client.subscribe_to(topic()).window(1);
+    let subscribing = client.subscribe_to(topic()).ack_policy(AckPolicy::Auto).window(1);
     let (subscription, _) = tokio::join!(subscribing, peer.accept_subscribe(Routing::Queue, 5, 1));
     let mut subscription = subscription.unwrap();
     let taking = tokio::spawn(async move {

@@ -261,7 +261,7 @@ async fn jobs_whose_delays_are_over_regain_their_order() {
     let mut queue = Queue::with_delayed(TopicConfig::queue(), 20).await;
     queue.jobs.unsubscribe().await;
     pass(SECOND * 150).await;
-    queue.jobs = queue.client.subscribe_to(JOBS).await.unwrap();
+    queue.jobs = queue.client.subscribe_to(JOBS).ack_policy(AckPolicy::Auto).await.unwrap();
     for seq in 1..=20 {
         assert_eq!(queue.next().await.unwrap().seq, seq);
     }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_broker::{
-    Broker, Client, ClientConfig, ClientError, Config, OverflowPolicy, Routing, SubscribeError,
-    Subscription, TopicConfig, TopicName,
+    AckPolicy, Broker, Client, ClientConfig, ClientError, Config, OverflowPolicy, Routing,
+    SubscribeError, Subscription, TopicConfig, TopicName,
 };
 use rumormill_registry::Registry;
 use rumormill_testkit::soon;
@@ -87,7 +87,7 @@ impl TestBroker {
 
     pub(crate) async fn subscribe(&self, topic: &str) -> Subscription {
         let client = self.client().await;
-        let subscribed = client.subscribe_to(topic);
+        let subscribed = client.subscribe_to(topic).ack_policy(AckPolicy::Auto);
         soon(subscribed).await.expect("it is there")
     }
 }

@@ -104,7 +104,8 @@ async fn headers_count_for_the_window() -> Result<(), ClientError> {
     let (client, long) = (server.client().await, "x".repeat(1_000));
     for topic in ["events", "jobs"] {
         let before = client.stats().received;
-        let mut subscription = client.subscribe_to(topic).window(3_500).await?;
+        let mut subscription =
+            client.subscribe_to(topic).ack_policy(AckPolicy::Auto).window(3_500).await?;
         for _ in 0..20 {
             client.publish_to(topic, "").header("Long", &long).await?;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use rumormill_broker::{Subscription, SubscriptionEvent};
+use rumormill_broker::{AckPolicy, Subscription, SubscriptionEvent};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -17,11 +17,12 @@ async fn the_backlog_of_the_first_branch_goes_first() {
         for time in [0, 1, 20, 100, 5_000].map(Duration::from_millis) {
             let backlog = Backlog::new(jobs(30, 0), Version::Current, latency).await;
             let client = backlog.connect().await;
-            let mut other = client.subscribe_to("jobs").await.unwrap();
+            let mut other = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
             for _ in 0..30 {
                 client.publish_to("urgent", "job").await.unwrap();
             }
-            let mut urgent = client.subscribe_to("urgent").await.unwrap();
+            let mut urgent =
+                client.subscribe_to("urgent").ack_policy(AckPolicy::Auto).await.unwrap();
             let mut order = String::new();
             for _ in 0..60 {
                 order.push(tokio::select! {
@@ -42,7 +43,7 @@ async fn the_backlog_of_the_first_branch_goes_first() {
 async fn an_empty_first_branch_does_not_slow_the_second() {
     let backlog = Backlog::new(jobs(100, 0), Version::Current, Duration::ZERO).await;
     let (client, mut other) = backlog.subscribe().await;
-    let mut urgent = client.subscribe_to("urgent").await.unwrap();
+    let mut urgent = client.subscribe_to("urgent").ack_policy(AckPolicy::Auto).await.unwrap();
     let start = Instant::now();
     for _ in 0..100 {
         tokio::select! {
@@ -87,7 +88,7 @@ async fn a_last_attempt_reaches_a_wait_that_is_polled_only_when_woken() {
     let backlog = Backlog::new(jobs(1, 0), Version::Current, Duration::ZERO).await;
     fail_four_times(&backlog).await;
     let (client, mut first) = backlog.subscribe().await;
-    let mut second = client.subscribe_to("urgent").await.unwrap();
+    let mut second = client.subscribe_to("urgent").ack_policy(AckPolicy::Auto).await.unwrap();
     client.publish_to("urgent", "job").await.unwrap();
     let mut waits = FuturesUnordered::from_iter([&mut first, &mut second].map(Subscription::next));
     for _ in 0..2 {
@@ -101,7 +102,7 @@ async fn a_last_attempt_passes_the_quick_jobs_of_a_later_branch() {
     fail_four_times(&backlog).await;
     pass(Duration::from_secs(49)).await;
     let (client, mut first) = backlog.subscribe().await;
-    let mut second = client.subscribe_to("urgent").await.unwrap();
+    let mut second = client.subscribe_to("urgent").ack_policy(AckPolicy::Auto).await.unwrap();
     let publisher = client.publisher("urgent".parse().unwrap());
     (0..8_000).for_each(|_| publisher.publish("job").unwrap());
     for _ in 0..7_000 {
@@ -118,7 +119,7 @@ async fn a_last_attempt_passes_the_quick_jobs_of_a_later_branch() {
 async fn steady_jobs_of_the_first_branch_leave_their_pauses_to_the_second() {
     let backlog = Backlog::new(jobs(200, 0), Version::Current, Duration::ZERO).await;
     let (client, mut other) = backlog.subscribe().await;
-    let mut urgent = client.subscribe_to("urgent").await.unwrap();
+    let mut urgent = client.subscribe_to("urgent").ack_policy(AckPolicy::Auto).await.unwrap();
     tokio::spawn(async move {
         loop {
             tokio::select! {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use rumormill_broker::{
-    Client, ClientConfig, Publisher, Routing, Subscription, SubscriptionEvent, TopicName,
+    AckPolicy, Client, ClientConfig, Publisher, Routing, Subscription, SubscriptionEvent, TopicName,
 };
 use rumormill_primitives::{
     Histogram,
@@ -123,7 +123,8 @@ impl<'a> TopicBench<'a> {
     }
 
     async fn subscribe(&self, client: &Client) -> Result<Subscription> {
-        let subscribed = client.subscribe_to(self.topic.as_str()).await;
+        let subscribed =
+            client.subscribe_to(self.topic.as_str()).ack_policy(AckPolicy::Manual).await;
         subscribed.map_err(|source| {
             broker::Error::Subscribe { topic: self.topic.clone(), source: source.into() }.into()
         })

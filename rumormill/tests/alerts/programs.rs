@@ -104,7 +104,7 @@ async fn reloads_and_restarts_of_clients_and_of_the_broker_raise_no_alert() {
     for _ in 0..2 {
         let client = connect(&broker.addr).await.unwrap();
         let _events = client.subscribe_to("events").await.unwrap();
-        let _jobs = client.subscribe_to("jobs").await.unwrap();
+        let _jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
         for topic in ["events", "jobs"] {
             client.publish_to(topic, "unread").await.unwrap();
         }

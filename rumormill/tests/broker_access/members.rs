@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rumormill::{
     Node,
-    broker::{Access, Client, ClientConfig, Subscription, SubscriptionEvent},
+    broker::{Access, AckPolicy, Client, ClientConfig, Subscription, SubscriptionEvent},
     gossip::{MemberInfo, MemberStatus},
     identity::SecretKey,
     testing::Cluster,
@@ -55,14 +55,17 @@ async fn a_member_gets_in_at_its_start_and_loses_its_job_when_it_leaves() {
     let own = start_host(&mut cluster, &folder).await.connect_broker().await.unwrap();
     let worker = cluster.start("worker").await.unwrap();
     let client = worker.connect_broker().await.unwrap();
-    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
     assert!(may_publish(&own, "jobs").await);
     assert_eq!(next_job(&mut jobs).await, 0);
     assert!(!may_subscribe(&connect_with(&cluster, &SecretKey::generate()).await, "jobs").await);
 
     let left_at = Instant::now();
     cluster.leave("worker").await;
-    assert_eq!(next_job(&mut own.subscribe_to("jobs").await.unwrap()).await, 1);
+    assert_eq!(
+        next_job(&mut own.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap()).await,
+        1
+    );
     assert!(left_at.elapsed() < Duration::from_secs(10), "the job has waited for its ack_timeout");
     assert!(timeout(TEST_TIMEOUT, jobs.next()).await.unwrap().is_none());
     assert!(!may_publish(&client, "jobs").await);
@@ -92,7 +95,7 @@ async fn a_conn_outlasts_the_failure_of_its_member_but_a_new_one_waits_for_its_r
     cluster.start("witness").await.unwrap();
     cluster.converged().await;
     let client = connect_with(&cluster, &key).await;
-    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
 
     cluster.partition(&["worker"]);
     wait_for_status(&host, MemberStatus::Suspected).await;
@@ -136,7 +139,7 @@ async fn a_subscription_outlasts_a_restart_of_the_host() {
     let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(4));
     start_host(&mut cluster, &folder).await;
     let client = cluster.start("worker").await.unwrap().connect_broker().await.unwrap();
-    let mut jobs = client.subscribe_to("jobs").await.unwrap();
+    let mut jobs = client.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
     cluster.leave("host").await;
     let own = start_host(&mut cluster, &folder).await.connect_broker().await.unwrap();
     assert!(may_publish(&own, "jobs").await);

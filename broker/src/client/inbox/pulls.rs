@@ -63,6 +63,11 @@ impl Inbox {
     ) -> (bool, AckNotice) {
         let mut state = self.lock();
         let acked = previous.and_then(|previous| state.settle(AckKind::Done, previous));
+        if !state.nacked.is_empty() && state.generation == generation {
+            // An unsent nack is meant for an earlier delivery, which has timed out.
+            let seqs = next.seq..next.seq + u64::from(next.count);
+            state.nacked.extract_if(seqs, |_| true).for_each(drop);
+        }
         if state.generation == generation
             && let Some(prefetch) = state.open_prefetch()
             && !prefetch.on_take(next.count, Instant::now)

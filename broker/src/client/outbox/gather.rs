@@ -77,7 +77,16 @@ impl Outbox {
             queue.drop_unsendable(limits, &mut self.stats, out);
             match queue.next_len() {
                 Some(len) if batch.is_empty() || batch.bytes() + len <= MAX_BATCH_BYTES => {
-                    batch.push_parts(queue.take(is_closing, now, &mut self.stats));
+                    let named = queue.next_topic().map(|topic| self.by_topic.get(topic).copied());
+                    let frame = queue.take(is_closing, now, &mut self.stats);
+                    if let Some(publisher) = named {
+                        let bytes = frame.iter().map(|part| part.len() as u64).sum::<u64>();
+                        self.named_bytes += bytes;
+                        if let Some(publisher) = publisher {
+                            self.queues[publisher].named_bytes += bytes;
+                        }
+                    }
+                    batch.push_parts(frame);
                     self.listed.push_back(index);
                 }
                 Some(_) => return self.listed.push_front(index),
@@ -107,9 +116,11 @@ impl Outbox {
         conn: &mut ConnState,
         batch: &mut Batch,
     ) -> WriteAction {
+        let mut due = conn.ping_due.min(conn.expire_due);
         if self.state == State::Closing && self.queues.iter().all(TopicQueue::is_settled) {
             match conn.final_ping {
-                FinalPing::None => {
+                FinalPing::Repeat(at) if now < at => due = due.min(at),
+                FinalPing::None | FinalPing::Repeat(_) => {
                     self.write_acks(now, batch);
                     batch.push(ClientFrame::Ping { token: FINAL_PING_TOKEN }.encode());
                     conn.final_ping = FinalPing::Sent;
@@ -120,7 +131,6 @@ impl Outbox {
             }
         }
         self.is_idle = true;
-        let due = conn.ping_due.min(conn.expire_due);
         WriteAction::Wait(self.acks_due.map_or(due, |acks_due| acks_due.min(due)).max(now))
     }
 }

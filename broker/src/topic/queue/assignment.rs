@@ -25,7 +25,7 @@ impl Queue {
     /// Assigns the messages that are due to the free consumers.
     pub(super) fn assign(&mut self, out: &mut Vec<Output>) {
         if !self.has_reserved() {
-            return self.assign_ready(u64::MAX, |_| true, out);
+            return self.assign_ready(|_| true, out);
         }
         let has_working = self.has_working_consumer();
         // If all are broken they take turns, so that an outage uses up few deliveries.
@@ -40,11 +40,12 @@ impl Queue {
         // No program would ever wait for a blocked message if they could go on prefetching.
         let is_blocked = reserved(self).is_some();
         let is_eligible = |consumer: &Consumer| !is_blocked || consumer.is_broken();
-        self.assign_ready(self.tries_behind, is_eligible, out);
-        if self.unassigned.first_ready().is_none_or(|ready| ready.first > self.tries_behind) {
-            while self.assign_first(|queue| queue.parked.next(), 1, is_trusted, out) {}
+        self.assign_ready(is_eligible, out);
+        // New jobs go first.
+        if self.unassigned.first_ready().is_none() {
+            let may_try = |consumer: &Consumer| !consumer.is_broken() || !has_working;
+            while self.assign_first(|queue| queue.parked.next(), 1, may_try, out) {}
         }
-        self.assign_ready(u64::MAX, is_eligible, out);
     }
 
     /// Notes which consumers have stopped reading, and gives trials to the broken ones.
@@ -71,15 +72,10 @@ impl Queue {
         self.consumers.iter().any(|consumer| consumer.is_reading() && !consumer.is_broken())
     }
 
-    /// Assigns the other messages up to a number, each range in equal parts.
-    fn assign_ready(
-        &mut self,
-        through: u64,
-        is_eligible: impl Fn(&Consumer) -> bool,
-        out: &mut Vec<Output>,
-    ) {
+    /// Assigns the other messages, each range in equal parts.
+    fn assign_ready(&mut self, is_eligible: impl Fn(&Consumer) -> bool, out: &mut Vec<Output>) {
         let ready: Source = |queue| queue.unassigned.first_ready();
-        while let Some(range) = ready(self).filter(|range| range.first <= through) {
+        while let Some(range) = ready(self) {
             let last = range.last();
             let part = (range.block.count() / self.free.len().max(1) as u32).max(1);
             while ready(self).is_some_and(|rest| rest.last() == last) {

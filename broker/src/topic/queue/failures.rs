@@ -11,7 +11,6 @@ use crate::{
         Output, TopicContext,
         attempts::{Cause, Doubt, Failure, Next, Taken},
         consumer::MessageRange,
-        parked_jobs::Harm,
     },
     wire::Block,
 };
@@ -38,18 +37,20 @@ impl Queue {
     ) {
         let Some(&(_, Failure { cause, .. })) = failed.first() else { return };
         let doubt = self.doubt(context, index, cause, &failed);
-        let interval = self.round_interval(context);
-        let has_new = failed.iter().any(|(range, _)| !range.attempts.is_parked);
-        let harm = self.parked.harm(cause, doubt, has_new, now, interval);
         self.turn += 1;
         let consumer = &mut self.consumers[index];
-        consumer.failed_in_turn = self.turn;
-        consumer.failures = consumer.failures.saturating_add(1);
+        // A parked job is expected to fail, so it says nothing about its consumer.
+        if failed.iter().any(|(range, _)| !range.attempts.is_parked) {
+            consumer.failed_in_turn = self.turn;
+            consumer.failures = consumer.failures.saturating_add(1);
+        }
+        if cause == Cause::Timeout && failed.iter().any(|(range, _)| range.attempts.is_parked) {
+            consumer.held_since = Some(now);
+        }
         let conn = consumer.conn;
         let is_reserved = consumer.is_broken();
         let failed_bytes: usize = failed.iter().map(|(range, _)| range.block.cost()).sum();
         let room = consumer.window.saturating_sub(consumer.load() + failed_bytes as u64);
-        let mut has_failed_try = false;
         failed.sort_by_key(|(range, _)| range.first);
         for (mut range, failure) in failed {
             range.last_consumer = Some(conn);
@@ -68,13 +69,8 @@ impl Queue {
             if cause == Cause::Timeout {
                 self.timed_out.extend(range.first..=range.last());
             }
-            if range.attempts.is_parked && next != Next::Return {
-                has_failed_try = true;
-                range.attempts.rests =
-                    range.attempts.rests.saturating_add((harm != Harm::None).into());
-            }
             match next {
-                Next::Return => self.put_back(context, now, range),
+                Next::Return => self.put_back(now, range),
                 // At the very front, it would fail again in a moment.
                 Next::Redeliver(Duration::ZERO)
                     if cause == Cause::Nack && range.attempts.is_open(&context.config) =>
@@ -85,13 +81,6 @@ impl Queue {
                 Next::Park => range.into_singles().for_each(|job| self.park(context, now, job)),
                 Next::GiveUp => self.give_up(context, now, range, out),
             }
-        }
-        if has_failed_try {
-            self.consumers[index].hangs_with_try = cause == Cause::Timeout;
-            self.parked.on_failure(cause, harm, now, interval);
-            self.tries_behind = context.next - 1;
-        } else {
-            self.parked.on_other_failure();
         }
     }
 
@@ -121,9 +110,9 @@ impl Queue {
     }
 
     /// Takes back messages that have not failed.
-    pub(super) fn put_back(&mut self, context: &TopicContext, now: Instant, range: MessageRange) {
+    pub(super) fn put_back(&mut self, now: Instant, range: MessageRange) {
         if range.attempts.is_parked {
-            self.parked.put_back(range, now, self.round_interval(context));
+            self.parked.put_back(range, now);
         } else {
             self.unassigned.push(range);
         }
@@ -152,20 +141,19 @@ impl Queue {
     }
 
     fn park(&mut self, context: &TopicContext, now: Instant, mut job: MessageRange) {
-        let interval = self.round_interval(context);
-        if std::mem::replace(&mut job.attempts.is_parked, true) {
-            self.parked.put_failed(job, now, interval);
-        } else {
+        if !std::mem::replace(&mut job.attempts.is_parked, true) {
             // Otherwise it would hold the memory of all that were published with it, perhaps for days.
             job.block = context.copy_block(&job.block).unwrap_or(job.block);
             self.parked_size.add(1, job.block.payload());
-            self.parked.park(job, now, interval);
         }
+        self.parked.set_delay(self.last_delay(context), now);
+        self.parked.park(job, now);
     }
 
     pub(super) fn unpark(&mut self, job: &mut MessageRange) {
         if std::mem::take(&mut job.attempts.is_parked) {
             self.parked_size.sub(1, job.block.payload());
+            self.parked.end_try(job.first);
         }
     }
 
@@ -199,6 +187,7 @@ impl Queue {
         now: Instant,
         DeadLetter(job): DeadLetter,
         is_taken: bool,
+        out: &mut Vec<Output>,
     ) {
         if is_taken {
             self.forget(&job);
@@ -207,12 +196,13 @@ impl Queue {
             tracing::debug!(topic = %context.name, seq = job.first, "a dead letter is parked");
             self.park(context, now, job);
         }
+        self.assign_at(now, out);
     }
 
-    /// Returns the time between two rounds of the parked jobs.
-    pub(super) fn round_interval(&self, context: &TopicContext) -> Duration {
+    /// Returns the delay of parked jobs.
+    pub(super) fn last_delay(&self, context: &TopicContext) -> Duration {
         let last = context.config.backoff.delay(u16::MAX);
-        self.limit_delay(if last.is_zero() { DEFAULT_ROUND_INTERVAL } else { last })
+        self.limit_delay(if last.is_zero() { DEFAULT_LAST_DELAY } else { last })
     }
 
     fn limit_delay(&self, delay: Duration) -> Duration {
@@ -221,4 +211,4 @@ impl Queue {
 }
 
 /// For a queue without a back-off.
-const DEFAULT_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_LAST_DELAY: Duration = Duration::from_secs(1);

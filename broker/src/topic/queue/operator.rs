@@ -19,14 +19,13 @@ impl Topic {
         limit: usize,
     ) -> Option<Vec<ParkedJob>> {
         let Router::Queue(queue) = &self.router else { return None };
-        let jobs = queue.parked.list(seqs, limit).into_iter().map(
-            |Job { message: job, since, .. }| ParkedJob {
+        let jobs =
+            queue.parked.list(seqs).take(limit).map(|Job { message: job, since, .. }| ParkedJob {
                 seq: job.first,
                 deliveries: job.attempts.possible.into(),
                 parked_for: now - *since,
                 payload: job.block.iter().next().expect("invariant: a job is one message"),
-            },
-        );
+            });
         Some(jobs.collect())
     }
 
@@ -83,8 +82,7 @@ impl Topic {
 
 impl Queue {
     fn take_parked(&mut self, seqs: RangeInclusive<u64>) -> Vec<MessageRange> {
-        let jobs = self.parked.list(seqs, usize::MAX);
-        let seqs = Vec::from_iter(jobs.into_iter().map(|job| job.message.first));
+        let seqs = Vec::from_iter(self.parked.list(seqs).map(|job| job.message.first));
         seqs.into_iter().filter_map(|seq| self.parked.remove(seq)).collect()
     }
 }

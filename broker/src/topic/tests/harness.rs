@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::{
     Backoff, OverflowPolicy, Routing, TopicConfig, TopicName,
     memory::MemoryLimiter,
-    topic::{ConnId, FetchLimit, Output, Topic},
+    topic::{ConnId, FetchLimit, Flow, Output, Topic},
     wire::{
         AckKind, Block, BlockBuilder, BrokerFrame, Deliver, EndReason, GapReason, Pull, PullStart,
         PullState, RefusedWhy, Resume, Subscribed,
@@ -134,7 +134,8 @@ impl TopicHarness {
         resume: Option<Resume>,
     ) -> Result<(), RefusedWhy> {
         let mut out = Vec::new();
-        let result = self.topic.subscribe(self.now, ConnId(conn), window, resume, &mut out);
+        let result =
+            self.topic.subscribe(self.now, ConnId(conn), window, Flow::Push, resume, &mut out);
         self.record(out);
         result
     }
@@ -146,7 +147,7 @@ impl TopicHarness {
     ) -> Result<(), RefusedWhy> {
         let mut out = Vec::new();
         let result =
-            self.topic.subscribe_with_pulls(self.now, ConnId(conn), window, None, &mut out);
+            self.topic.subscribe(self.now, ConnId(conn), window, Flow::Pull, None, &mut out);
         self.record(out);
         result
     }

@@ -130,7 +130,8 @@ fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
     Process::start(programs.path(broker), &publish)?.finish()?;
     let mut done = BTreeSet::new();
     for version in [broker.other(), broker].into_iter().cycle().take(workers) {
-        let subscribe = ["sub", "jobs", "--broker", addr, "--count", "3", "--json"];
+        let subscribe =
+            ["sub", "jobs", "--broker", addr, "--count", "3", "--json", "--ack-on-write"];
         let lines = Process::start(programs.path(version), &subscribe)?.finish()?;
         let printed = lines.iter().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         done.extend(printed.filter_map(|job| job["seq"].as_u64()));
@@ -142,7 +143,7 @@ fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
 /// A worker that reports progress keeps its conn, even if the broker does not know that frame.
 async fn check_progress(addr: &str) -> Outcome {
     let client = broker::connect(addr).await?;
-    let mut jobs = client.subscribe_to("jobs").await?;
+    let mut jobs = client.subscribe_to("jobs").ack_policy(broker::AckPolicy::Auto).await?;
     for _ in 0..3 {
         client.publish_to("jobs", "long").await?;
         let Some(SubscriptionEvent::Message(job)) = jobs.next().await else {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use rumormill_benches::Outcome;
 use rumormill_broker::{
-    self as broker, Client, ClientConfig, PublishBatch, PublishError, Subscription,
+    self as broker, AckPolicy, Client, ClientConfig, PublishBatch, PublishError, Subscription,
     SubscriptionBatch, SubscriptionEvent, TopicName,
 };
 use rumormill_registry::Registry;
@@ -84,7 +84,7 @@ pub(crate) struct Subscriber {
 impl Subscriber {
     pub(crate) async fn connect(server: &Addr, topic: TopicName, calls: Calls) -> Outcome<Self> {
         let client = connect(server).await?;
-        let subscription = client.subscribe_to(topic).await?;
+        let subscription = client.subscribe_to(topic).ack_policy(AckPolicy::Auto).await?;
         Ok(Self { client, subscription, calls })
     }
 
