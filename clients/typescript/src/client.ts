@@ -43,8 +43,10 @@ export interface RequestOptions {
 export interface CloseReport {
   /** Messages that were never sent. */
   readonly unsent: number;
-  /** Messages that were sent and may be lost, since the client was created. */
+  /** Messages that were sent and may be lost, since the client was created, or for which a full topic had no room. */
   readonly uncertain: number;
+  /** Messages that the broker has refused, since the client was created. It is missing if there are none. */
+  readonly refused?: number;
 }
 
 /** A client of a broker. It reconnects when its conn is lost, until it is closed. */
@@ -59,6 +61,7 @@ export class Client {
   #connection: Connection | undefined;
   #conns = 0;
   #failed = 0;
+  #pingTimer: ReturnType<typeof setTimeout> | undefined;
   #report: Promise<CloseReport> | undefined;
   /** Called when something has changed that a closing client may wait for. */
   #onProgress: (isRead: boolean) => void = () => {};
@@ -140,7 +143,8 @@ export class Client {
 
   /**
    * Subscribes to a topic, or to the fanout topics that a pattern such as `orders.*.new` or `orders.>` covers. The
-   * subscription is an async iterator of messages, and begins when the broker has accepted it: see its `ready`.
+   * subscription is an async iterator of messages, and begins when the broker has accepted it: see its `ready`. A
+   * queue needs the option `ack`.
    *
    * Throws a `SubscribeError` if this client is closed, or subscribed to the topic already. Other errors are thrown by
    * the loop.
@@ -202,7 +206,7 @@ export class Client {
         if (!this.#connection || (isAsked && isRead)) {
           resolve();
         } else if (!isAsked) {
-          // Its Pong shows that the broker has read everything.
+          // Its Pong shows that the broker has accepted everything.
           isAsked = true;
           this.#subscriptions.flush();
           this.#connection.ping();
@@ -212,12 +216,14 @@ export class Client {
     });
     clearTimeout(timer);
     this.#end();
-    return { unsent: this.#outbox.unsent, uncertain: this.#outbox.uncertain };
+    const { unsent, uncertain, refused } = this.#outbox;
+    return refused === 0 ? { unsent, uncertain } : { unsent, uncertain, refused };
   }
 
   /** Ends everything at once. */
   #end(): void {
     this.#ended.abort();
+    clearTimeout(this.#pingTimer);
     this.#connection?.close();
     this.#connection = undefined;
     this.#established = undefined;
@@ -269,9 +275,13 @@ export class Client {
   }
 
   #onPong(before: number): void {
-    this.#outbox.onPong(before);
+    const isWaiting = this.#outbox.onPong(before);
     this.#outbox.expire(performance.now() - this.#settings.receiptTimeout);
-    this.#onProgress(true);
+    this.#onProgress(!isWaiting);
+    if (isWaiting && this.#isClosed) {
+      clearTimeout(this.#pingTimer);
+      this.#pingTimer = setTimeout(() => this.#connection?.ping(), CLOSE_PING_INTERVAL_MS);
+    }
   }
 
   #onFrame(frame: BrokerFrame): void {
@@ -369,6 +379,8 @@ function bytesOf(message: unknown): Uint8Array {
 
 const DEFAULT_WINDOW = 1 << 20;
 const DEFAULT_CLOSE_TIMEOUT_MS = 5000;
+/** How often a client that closes asks whether a full topic has accepted its messages. */
+const CLOSE_PING_INTERVAL_MS = 100;
 const DEFAULT_REQUEST_TIMEOUT_MS = 10_000;
 /** A shorter conn counts as a failed attempt to connect. */
 const MIN_CONN_LIFETIME_MS = 1000;

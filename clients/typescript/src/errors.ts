@@ -56,8 +56,11 @@ export class PublishError extends Error {
 /** Why a subscription has ended, or did not begin. */
 export class SubscribeError extends Error {
   override readonly name = "SubscribeError";
-  /** `already`: this client is subscribed to the topic. `closed`: it is closed. The others are the broker's. */
-  readonly code: "already" | "closed" | EndReason | RefusalReason;
+  /**
+   * `already`: this client is subscribed to the topic. `closed`: it is closed. `no-ack-policy`: the topic is a queue,
+   * and the option `ack` is missing. The others are the broker's.
+   */
+  readonly code: "already" | "closed" | "no-ack-policy" | EndReason | RefusalReason;
 
   constructor(topic: string, code: SubscribeError["code"], text: string) {
     super(`topic ${topic}: ${text}`);

@@ -49,7 +49,12 @@ export class Inbox {
   /** The bytes that the consumer has acked over this conn in all, which a matched subscription reports. */
   #seenBytes = 0;
   #acked: frames.Run[] = [];
-  #nacked: frames.Run[] = [];
+  readonly #nacked = new Set<number>();
+  /**
+   * The redeliveries that the program has taken and not settled, by their numbers. Frames name only the job, so a nack
+   * for a delivery that has timed out would hit the next one.
+   */
+  readonly #redeliveries = new Map<number, Waiting>();
   #ackTimer: ReturnType<typeof setTimeout> | undefined;
   /** When the Subscribe for this conn was made. */
   #requestedAt = 0;
@@ -101,7 +106,8 @@ export class Inbox {
     this.#seen = undefined;
     this.#seenBytes = 0;
     this.#acked = [];
-    this.#nacked = [];
+    this.#nacked.clear();
+    this.#redeliveries.clear();
     if (this.#routing === "queue") {
       // The broker redelivers them.
       this.#backlog.clear();
@@ -201,7 +207,7 @@ export class Inbox {
 
   /** Takes out the next message, or the gap before it. */
   take(): Item | undefined {
-    const item = this.#prefetch ? this.#takePrefetched(this.#prefetch) : this.#backlog.shift();
+    const item = this.#prefetch ? this.#takePrefetched(this.#prefetch) : this.#shift();
     if (item) {
       return item;
     }
@@ -221,17 +227,18 @@ export class Inbox {
   }
 
   /** Acks or nacks a message of a queue. */
-  settle({ seq, conn, cost }: Waiting, verdict: "ack" | "nack"): void {
-    if (conn === this.#conn) {
-      const runs = verdict === "ack" ? this.#acked : this.#nacked;
-      const last = runs.at(-1);
-      if (last && last[0] + last[1] === seq) {
-        runs[runs.length - 1] = [last[0], last[1] + 1];
-      } else {
-        runs.push([seq, 1]);
-      }
-      this.#report(cost);
+  settle(message: Waiting, verdict: "ack" | "nack"): void {
+    const { seq, conn, cost } = message;
+    if (conn !== this.#conn || (verdict === "nack" && this.#hasLater(message))) {
+      return;
     }
+    this.#redeliveries.delete(seq);
+    if (verdict === "ack") {
+      addToRuns(this.#acked, seq);
+    } else {
+      this.#nacked.add(seq);
+    }
+    this.#report(cost);
   }
 
   /** Warns of the first nack that comes after the automatic ack of its message. */
@@ -244,8 +251,9 @@ export class Inbox {
   }
 
   /** Starts the ack timeout of a queue's message again. */
-  inProgress({ seq, conn }: Waiting): void {
-    if (conn === this.#conn && this.#prefetch) {
+  inProgress(message: Waiting): void {
+    const { seq, conn } = message;
+    if (conn === this.#conn && this.#prefetch && !this.#hasLater(message)) {
       // The Pull comes first, since only messages that were taken have an ack timeout.
       this.flush();
       this.#send(frames.inProgress(this.name, [[seq, 1]]));
@@ -280,11 +288,12 @@ export class Inbox {
       this.#send(frames.settle(this.name, "ack", this.#acked));
       this.#acked = [];
     }
-    if (this.#nacked.length !== 0) {
-      this.#send(frames.settle(this.name, "nack", this.#nacked));
-      this.#nacked = [];
+    const hasNacks = this.#nacked.size !== 0;
+    if (hasNacks) {
+      this.#send(frames.settle(this.name, "nack", [...this.#nacked].reduce(addToRuns, [])));
+      this.#nacked.clear();
     }
-    const pull = this.#prefetch?.nextPull();
+    const pull = this.#prefetch?.nextPull(hasNacks);
     if (pull) {
       this.#send(frames.pull(this.name, pull));
     }
@@ -309,7 +318,7 @@ export class Inbox {
     if (prefetch.isOverdue(now)) {
       this.#returnPrefetched();
     }
-    const item = this.#backlog.shift();
+    const item = this.#shift();
     if (item?.message?.routing === "queue") {
       prefetch.onTake(now);
       if (prefetch.isUrgent) {
@@ -317,6 +326,25 @@ export class Inbox {
       }
     }
     return item;
+  }
+
+  #shift(): Item | undefined {
+    const item = this.#backlog.shift();
+    const message = item?.message;
+    if (message && message.redelivered > 0) {
+      // An unsent nack is meant for an earlier delivery, which has timed out.
+      this.#nacked.delete(message.seq);
+      this.#redeliveries.set(message.seq, message);
+      if (this.#redeliveries.size > MAX_REDELIVERIES) {
+        this.#redeliveries.delete(this.#redeliveries.keys().next().value ?? 0);
+      }
+    }
+    return item;
+  }
+
+  /** Returns whether the program has a later delivery of this message. */
+  #hasLater(message: Waiting): boolean {
+    return (this.#redeliveries.get(message.seq) ?? message) !== message;
   }
 
   /** The next flush tells the broker. */
@@ -375,7 +403,7 @@ export class Inbox {
   /** Acks wait a little for others, unless the broker may wait for them. */
   #report(cost: number): void {
     this.#unreportedBytes += cost;
-    const runs = Math.max(this.#acked.length, this.#nacked.length);
+    const runs = Math.max(this.#acked.length, this.#nacked.size);
     if (this.#unreportedBytes * 4 > this.#connWindow || runs === frames.MAX_RUNS) {
       this.flush();
     } else {
@@ -384,6 +412,18 @@ export class Inbox {
   }
 }
 
+function addToRuns(runs: frames.Run[], seq: number): frames.Run[] {
+  const last = runs.at(-1);
+  if (last && last[0] + last[1] === seq) {
+    runs[runs.length - 1] = [last[0], last[1] + 1];
+  } else {
+    runs.push([seq, 1]);
+  }
+  return runs;
+}
+
+/** Beyond this, the oldest are forgotten. Nothing else removes those that have timed out and gone to others. */
+const MAX_REDELIVERIES = 4096;
 /** The bytes that may wait beyond twice the window, for messages that are longer than it. */
 const MAX_EXCESS_BYTES = 1 << 20;
 /** The window of a new conn is at least the whole one divided by this, however much is unacked. */

@@ -43,7 +43,8 @@ export class Message {
 
   /**
    * Acks a message of a queue: it is not redelivered. Without effect in other topics, after the first time, and if
-   * the conn that it came over is lost: then the broker redelivers it.
+   * the conn that it came over is lost: then the broker redelivers it. An ack after the ack timeout still completes
+   * the job.
    */
   ack(): void {
     this.#settle("ack");
@@ -51,7 +52,8 @@ export class Message {
 
   /**
    * Nacks a message of a queue, so that it is redelivered after its back-off, to another consumer if one is free.
-   * Without `ack: "manual"`, it has no effect once the next message was asked for, and the first such call warns.
+   * It has no effect once this delivery has timed out. With `ack: "auto"`, it has none once the next message was asked
+   * for, and the first such call warns.
    */
   nack(): void {
     if (this.#wasAckedAutomatically) {
@@ -71,7 +73,7 @@ export class Message {
   }
 
   /** @internal The consumer asks for the next message. */
-  done(ack: "auto" | "manual"): void {
+  done(ack: "auto" | "manual" | undefined): void {
     if (this.#waiting.routing === "fanout") {
       this.#inbox.seen(this.#waiting);
     } else if (ack === "auto" && !this.#isSettled) {

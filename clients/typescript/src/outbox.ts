@@ -43,6 +43,8 @@ export class Outbox {
   #forgottenUncertain = 0;
   /** Messages that were never sent. */
   unsent = 0;
+  /** Messages that the broker has refused. */
+  refused = 0;
 
   /** `onSent` is called whenever the outbox has sent what it could. */
   constructor(maxBytes: number, onSent: () => void = () => {}) {
@@ -113,14 +115,17 @@ export class Outbox {
   /** Handles the refusal of messages. */
   onRefused(frame: Refused): void {
     const queue = frame.receipt === undefined ? this.#queues.get(frame.topic) : this.#takeReceipt(frame.receipt);
+    this.refused += frame.messages;
     queue?.onRefused(frame, performance.now());
   }
 
-  /** The broker has read everything that was sent before a time. */
-  onPong(before: number): void {
+  /** The broker has read everything that was sent before a time. Returns whether some of that waits for room. */
+  onPong(before: number): boolean {
+    let isWaiting = false;
     for (const queue of this.#queues.values()) {
-      queue.onPong(before);
+      isWaiting = queue.onPong(before) || isWaiting;
     }
+    return isWaiting;
   }
 
   /** Gives up receipts of blocks that were sent before a time. */

@@ -108,12 +108,17 @@ export class Prefetch {
     this.#held = undefined;
   }
 
-  /** Returns the Pull to send, if anything has changed since the last one. */
-  nextPull(): Pull | undefined {
+  /**
+   * Returns the Pull to send, if anything has changed since the last one. After nacks, it also shows the broker that
+   * they are not meant for redeliveries that the program has not taken.
+   */
+  nextPull(followsNacks: boolean): Pull | undefined {
     const activity = this.#isWaiting ? "waiting" : "working";
     const state = this.#isReturning ? "returning" : activity;
     const last = this.#reported;
-    if (state === last.state && this.#taken === last.taken && this.#limit === last.limit) {
+    // Messages are returned only once, and the broker has sent none since.
+    const isRepeated = followsNacks && !this.#isReturning;
+    if (!isRepeated && state === last.state && this.#taken === last.taken && this.#limit === last.limit) {
       return undefined;
     }
     this.#reported = { state, taken: this.#taken, limit: this.#limit };

@@ -21,8 +21,9 @@ export interface SubscribeOptions {
    */
   readonly window?: number;
   /**
-   * How messages of a queue are acked. With `auto`, the default, a message is acked when the next one is asked for,
-   * unless it was acked or nacked before. With `manual`, only `message.ack()` does it.
+   * How messages of a queue are acked. A subscription to a queue has to choose. With `manual`, `message.ack()` does
+   * it. With `auto`, a message is acked when the next one is asked for, unless it was nacked, so a program that does
+   * not await each job loses jobs.
    */
   readonly ack?: "auto" | "manual";
   /**
@@ -105,7 +106,7 @@ export class Subscription implements AsyncIterableIterator<Message> {
     return iterator;
   }
 
-  /** Returns the next message. Acks the one before, unless it was nacked or the subscription has `ack: "manual"`. */
+  /** Returns the next message. With `ack: "auto"`, acks the one before unless it was nacked. */
   next(): Promise<Result> {
     return this.#next(this.#direct);
   }
@@ -119,6 +120,11 @@ export class Subscription implements AsyncIterableIterator<Message> {
   /** Unsubscribes. The last message of a queue is redelivered, unless its `ack` was called. */
   unsubscribe(): void {
     this.#stop(undefined);
+  }
+
+  /** @internal Whether the program has said how messages of a queue are acked. */
+  get hasAckPolicy(): boolean {
+    return this.#options.ack === "auto" || this.#options.ack === "manual";
   }
 
   /** @internal The broker has accepted the subscription. */
@@ -177,12 +183,12 @@ export class Subscription implements AsyncIterableIterator<Message> {
 
   #finishJobs(reader: Reader): void {
     for (const job of reader.jobs.splice(0)) {
-      job.done(this.#options.ack ?? "auto");
+      job.done(this.#options.ack);
     }
   }
 
   #finishCurrent(): void {
-    this.#current?.done(this.#options.ack ?? "auto");
+    this.#current?.done(this.#options.ack);
     this.#current = undefined;
   }
 

@@ -124,6 +124,14 @@ export class Subscriptions {
       entry.subscription.end(new SubscribeError(topic, "too-large", text));
       return;
     }
+    if (entry && frame.routing === "queue" && !entry.subscription.hasAckPolicy) {
+      this.remove(entry.inbox);
+      const text =
+        'it is a queue; subscribe with ack: "manual" and ack each job, ' +
+        'or with ack: "auto" if the program finishes each job before it asks for the next';
+      entry.subscription.end(new SubscribeError(topic, "no-ack-policy", text));
+      return;
+    }
     entry?.inbox.onSubscribed(frame);
     entry?.subscription.accept();
     entry?.subscription.notify();

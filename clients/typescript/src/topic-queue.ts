@@ -35,19 +35,24 @@ interface SentBlock {
   readonly end: number;
   readonly reports: readonly (Report | undefined)[];
   readonly longest: number;
-  readonly at: number;
+  /** When it was sent, or last known to wait at the broker. */
+  at: number;
 }
 
 /** Sends messages in their order, as blocks, as far as the broker grants credit. */
 export class TopicQueue {
   readonly #topic: string;
   readonly #waiting = new Fifo<Outgoing>();
-  /** Blocks without a receipt, of which the broker has not shown yet that it has read them. */
+  /** Blocks without a receipt, of which the broker has not shown yet that it has accepted them. */
   readonly #unread = new Fifo<SentBlock>();
   /** Blocks that wait for their receipt. */
   readonly #unconfirmed = new Map<number, SentBlock>();
   #sentBytes = 0;
   #credit = 0;
+  /** What the last Credit has said. */
+  #lastCredit: number | undefined;
+  /** Whether the broker has said since its last Pong that messages wait for room in the topic. */
+  #isFull = false;
   #limits: PublishLimits = { maxFrame: 0, publishWindow: 0 };
   /**
    * The length of the longest message that the topic is known to accept. Longer ones are sent in blocks of their own,
@@ -153,12 +158,26 @@ export class TopicQueue {
   /** Handles a Credit. The broker has accepted all but one window of it. */
   onCredit(through: number): void {
     this.#credit = Math.max(this.#credit, through);
+    this.#isFull ||= through === this.#lastCredit;
+    this.#lastCredit = through;
     this.#onRead(({ end }) => end <= through - this.#limits.publishWindow);
   }
 
-  /** Handles a Pong: the broker has read everything that was sent before its Ping. */
-  onPong(before: number): void {
-    this.#onRead(({ at }) => at < before);
+  /**
+   * Handles a Pong: the broker has read everything that was sent before its Ping. Returns whether some of that still
+   * waits for room.
+   */
+  onPong(before: number): boolean {
+    if (!this.#isFull) {
+      this.#onRead(({ at }) => at < before);
+      return false;
+    }
+    this.#isFull = false;
+    for (let index = 0, sent = this.#unread.at(0); sent; index += 1, sent = this.#unread.at(index)) {
+      // The broker still has the block, so it does not expire.
+      sent.at = Math.max(sent.at, before);
+    }
+    return this.#unread.length !== 0;
   }
 
   onReceipt({ receipt, first, subscribers }: Receipt): void {
@@ -192,6 +211,8 @@ export class TopicQueue {
     this.#limits = limits;
     this.#credit = limits.publishWindow;
     this.#sentBytes = 0;
+    this.#lastCredit = undefined;
+    this.#isFull = false;
   }
 
   /** Handles the loss of the conn, or receipts that did not come: what was sent before a time is uncertain. */

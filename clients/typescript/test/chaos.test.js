@@ -79,7 +79,7 @@ test("a queue delivers each message that has a receipt", { skip: noBroker }, asy
   const [alice, bob] = clients;
   const received = new Set();
   const collecting = (async () => {
-    for await (const { text } of bob.subscribe("q")) {
+    for await (const { text } of bob.subscribe("q", { ack: "auto" })) {
       received.add(text);
     }
   })();

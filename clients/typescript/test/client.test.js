@@ -137,7 +137,7 @@ test("messages of a queue are redelivered until they are acked", { skip: noBroke
   const alice = await client(t, broker.address());
   await Promise.all(["one", "two", "three"].map((text) => alice.publish("q", text)));
   const worker = await client(t, broker.address());
-  const tasks = worker.subscribe("q");
+  const tasks = worker.subscribe("q", { ack: "auto" });
   const [first] = await take(tasks, 1);
   assert.equal(first.text, "one");
   first.nack();

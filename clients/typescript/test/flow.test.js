@@ -38,7 +38,7 @@ test("a consumer that sleeps withholds credit, and gets a gap", { skip: noBroker
 
 test("with a window of one byte, messages come one by one", { skip: noBroker }, async (t) => {
   const [, alice, bob] = await start(t);
-  const tasks = bob.subscribe("q", { window: 1 });
+  const tasks = bob.subscribe("q", { window: 1, ack: "auto" });
   await Promise.all(["1", "2", "3"].map((text) => alice.publishAcknowledged("q", text)));
   for (const text of ["1", "2", "3"]) {
     assert.equal((await tasks.next()).value.text, text);
@@ -68,7 +68,7 @@ test("publishers wait while the broker is blocked, and then go on", { skip: noBr
   });
   assert.ok(stuck <= most, `${stuck} were accepted`);
   let received = 0;
-  for await (const { data } of bob.subscribe("q")) {
+  for await (const { data } of bob.subscribe("q", { ack: "auto" })) {
     assert.equal(data.length, message.length);
     received += 1;
     if (received === 300) {
@@ -86,7 +86,7 @@ test("publishers at a full queue keep their order, and hold up no other topic", 
   await Promise.all(
     Array.from({ length: 8 }, () => alice.publishAcknowledged("t", new Uint8Array(500 * KIB), { signal })),
   );
-  const queue = bob.subscribe("q");
+  const queue = bob.subscribe("q", { ack: "auto" });
   for (let number = 0; number < 70; number += 1) {
     assert.equal((await queue.next()).value.data[0], number);
   }
@@ -152,7 +152,7 @@ for (const [rows, isAwaited] of [
     }
     const [report] = await Promise.all([alice.close({ timeout: 30_000 }), ...published]);
     assert.deepEqual(report, { unsent: 0, uncertain: 0 });
-    const jobs = bob.subscribe("q");
+    const jobs = bob.subscribe("q", { ack: "auto" });
     for (let seq = 1; seq <= rows; seq += 1) {
       assert.equal((await jobs.next()).value.seq, seq);
     }

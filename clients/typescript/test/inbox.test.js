@@ -118,3 +118,57 @@ test("a client with several queues has the next job at hand, for a short time", 
     assert.equal(inbox.take()?.message.seq, jobMs === 100 ? 2 : undefined);
   }
 });
+
+/** An inbox that pulls, and the first delivery of a job, which its program has taken. */
+function withJob(t) {
+  const sent = [];
+  const inbox = new Inbox("t", 1 << 20, (frame) => sent.push(KINDS[frame[0]]));
+  t.after(() => inbox.close());
+  inbox.open(1);
+  inbox.onSubscribed({ epoch: 1n, next: 1, routing: "queue" });
+  inbox.onPullStart({ holdMs: 3_600_000, hasOtherQueues: () => false });
+  // The time stands still, so that no prefetched job is returned.
+  t.mock.method(performance, "now", () => 0);
+  const deliver = (redelivered) => {
+    inbox.flushQueue();
+    inbox.onDeliver({ first: 1, redelivered, block: block("job") });
+  };
+  const flushed = () => {
+    inbox.flush();
+    return sent.splice(0);
+  };
+  deliver(0);
+  return { inbox, first: inbox.take().message, deliver, flushed };
+}
+
+const KINDS = { 7: "settle", 9: "pull", 10: "in progress" };
+
+test("a late nack or report of progress does not act on the redelivery", (t) => {
+  const { inbox, first, deliver, flushed } = withJob(t);
+  deliver(1);
+  const second = inbox.take().message;
+  flushed();
+  inbox.inProgress(first);
+  inbox.settle(first, "nack");
+  assert.deepEqual(flushed(), []);
+  inbox.inProgress(second);
+  inbox.settle(second, "nack");
+  assert.deepEqual(flushed(), ["in progress", "settle", "pull"]);
+});
+
+test("a late nack that is unsent when the redelivery is taken is dropped", (t) => {
+  const { inbox, first, deliver, flushed } = withJob(t);
+  deliver(1);
+  inbox.settle(first, "nack");
+  inbox.take();
+  assert.ok(!flushed().includes("settle"));
+});
+
+test("a late ack completes its job", (t) => {
+  const { inbox, first, deliver, flushed } = withJob(t);
+  deliver(1);
+  inbox.take();
+  flushed();
+  inbox.settle(first, "ack");
+  assert.deepEqual(flushed(), ["settle"]);
+});

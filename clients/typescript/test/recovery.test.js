@@ -82,7 +82,7 @@ test("messages that wait for a broker are sent when it is back", { skip: noBroke
 
 test("unacked messages of a queue come again after a cut", { skip: noBroker }, async (t) => {
   const { proxy, alice, bob, events } = await pair(t);
-  const tasks = alice.subscribe("q");
+  const tasks = alice.subscribe("q", { ack: "auto" });
   await bob.publish("q", "task");
   const { value: first } = await tasks.next();
   proxy.cut();
