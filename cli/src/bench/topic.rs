@@ -123,8 +123,7 @@ impl<'a> TopicBench<'a> {
     }
 
     async fn subscribe(&self, client: &Client) -> Result<Subscription> {
-        let subscribed =
-            client.subscribe_to(self.topic.as_str()).ack_policy(AckPolicy::Manual).await;
+        let subscribed = client.subscribe_to(self.topic.as_str()).ack_policy(AckPolicy::Auto).await;
         subscribed.map_err(|source| {
             broker::Error::Subscribe { topic: self.topic.clone(), source: source.into() }.into()
         })

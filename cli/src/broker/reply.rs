@@ -26,7 +26,7 @@ connection to the broker is lost, the command connects again. It ends on a signa
 code 1 when the topic has ended.
 
 A job of a queue is acked when the broker has its reply. One that needs no reply is acked when it is written to a
-terminal or a file, and nacked if standard output is a pipe or a socket.
+terminal or a file, and stays in its queue if standard output is a pipe or a socket.
 
 Example: rumormill reply time 'noon'
          rumormill pub time 'now?' --request 2s")]
@@ -78,13 +78,17 @@ async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
         match requests.next().await {
             Some(SubscriptionEvent::Message(request)) => {
                 let text = escape(&String::from_utf8_lossy(&request.payload));
-                // A job that needs no reply is done once it has been read.
+                // A job that needs no reply is done once it has been read. In a pipe that is not known, so it
+                // stays unacked. A nack would print it again at once.
                 let is_job = requests.routing() == Routing::Queue && request.reply_to().is_none();
                 block_in_place(|| output::line(text))?;
                 let has_replied = reply(client, args, &request).await;
                 remaining -= u64::from(has_replied);
-                let is_done = has_replied || is_job && jobs != JobOutput::Unknown;
-                if is_done { requests.ack(&request) } else { requests.nack(&request) }
+                if has_replied || is_job && jobs == JobOutput::Direct {
+                    requests.ack(&request);
+                } else if !is_job {
+                    requests.nack(&request);
+                }
             }
             Some(SubscriptionEvent::Gap(gap)) => print_gap(requests.last_topic(), &gap),
             None => {
