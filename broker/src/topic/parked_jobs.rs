@@ -76,8 +76,8 @@ impl ParkedJobs {
         if is_costly {
             self.costly.insert(key);
             // Without jitter, each crash could hit the same nacked jobs, or leave them to a broken worker.
-            self.paused_until
-                .get_or_insert(now + with_jitter(self.delay, (key.seq, key.costly_tries)));
+            let pause = with_jitter(self.delay, (key.seq, key.costly_tries));
+            self.paused_until.get_or_insert(now + pause);
         } else {
             self.delayed.insert(key);
         }

@@ -63,7 +63,7 @@ test("each subscriber gets headers and the topic for replies, whatever its windo
     ["d", "d", "g"],
     ["q", "q"],
   ]) {
-    const subscription = await subscribed(alice, name, { window: 3000, group });
+    const subscription = await subscribed(alice, name, { window: 3000, group, ack: "auto" });
     for (let round = 0; round < 20; round += 1) {
       await alice.publish(topic, "whole", { headers, replyTo: "back" });
       await alice.publish(topic, "plain");

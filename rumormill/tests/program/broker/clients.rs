@@ -327,6 +327,8 @@ fn reply_serves_the_requests_of_topics_and_queues() {
         assert_eq!(reply.code, Some(0), "{reply:?}");
         assert_eq!(reply.stdout, ["no request", "now?"]);
     }
+    // It has only been written to a pipe.
+    assert_eq!(subscriber(&addr, &["jobs", "--count", "1"]).finish().stdout, ["no request"]);
     assert_eq!(stop(broker).code, Some(0));
 }
 
