@@ -6,6 +6,7 @@ import { askForToken, confirmed, tell } from "./dialogs.js";
 import { byId, update } from "./elements.js";
 import { EventList, describe, isOfMembers } from "./events.js";
 import { clock, label, plain } from "./format.js";
+import { leaveOutcome, leaveQuestion } from "./leave.js";
 import { view } from "./model.js";
 import { setAttribute, setText } from "./rows.js";
 import { Choice, ROWS_AT_ONCE, show, showProblems } from "./screen.js";
@@ -169,12 +170,13 @@ function readInterval() {
  * Changes something once the operator has confirmed it.
  * @param {{ title: string, text: string, yes: string }} question
  * @param {string} path
- * @param {(answer: unknown) => string} outcome
+ * @param {(answer: unknown) => { title?: string, text: string }} outcome
  */
 async function change(question, path, outcome) {
   if (!(await confirmed(question))) return;
   try {
-    tell("Done", outcome(await post(path)));
+    const { title = "Done", text } = outcome(await post(path));
+    tell(title, text);
   } catch (error) {
     if (error instanceof Refused && error.isFinal) {
       tell("Nothing was changed", plain(error.message));
@@ -191,16 +193,13 @@ function reload() {
   const outcome = (/** @type {unknown} */ answer) => {
     const { changed } = /** @type {{ changed: { key: string, from: string | null, to: string | null }[] }} */ (answer);
     const lines = changed.map((it) => plain(`${it.key}: ${it.from ?? "none"} → ${it.to ?? "none"}`));
-    return changed.length === 0 ? "No key has changed. The files that the configuration names were read again." : lines.join("\n");
+    return { text: changed.length === 0 ? "No key has changed. The files that the configuration names were read again." : lines.join("\n") };
   };
   return change({ title: "Reload the configuration?", text, yes: "Reload" }, "reload", outcome);
 }
 
 function leave() {
-  const ofNode = { title: "Leave the cluster?", text: "The node tells the others, sends its queued messages, and ends. It does not start again by itself.", yes: "Leave" };
-  const ofBroker = { title: "Stop the broker?", text: "The broker delivers its queued messages, closes all connections, and ends. It does not start again by itself.", yes: "Stop" };
-  const outcome = () => (state.isNode ? "The node has left the cluster." : "The broker has stopped.");
-  return change(state.isNode ? ofNode : ofBroker, "leave", outcome);
+  return change(leaveQuestion(state), "leave", (answer) => leaveOutcome(state.isNode, answer));
 }
 
 /**
@@ -210,7 +209,7 @@ function forget(node) {
   const name = label(state.views[0]?.members.get(node)?.name ?? "", node);
   const text = "No node lists or contacts it any more. If it starts again, it is a member again.";
   const question = { title: `Forget ${name}?`, text, yes: "Forget" };
-  return change(question, `forget?node=${encodeURIComponent(node)}`, () => `${name} is forgotten.`);
+  return change(question, `forget?node=${encodeURIComponent(node)}`, () => ({ text: `${name} is forgotten.` }));
 }
 
 /**

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SKIP } from "./browser.js";
 import { pageOf } from "./fixture.js";
-import { Mock } from "./mock.js";
+import { Mock, topic } from "./mock.js";
 
 /** @import { ServerResponse } from "node:http" */
 /** @import { Page } from "playwright-core" */
@@ -70,6 +70,34 @@ test("only a refusal is reported as no change", { skip: SKIP }, async (t) => {
     mock.respondToChange = respond;
     await page.getByRole("button", { name: "Reload configuration…" }).click();
     await page.getByRole("button", { name: "Reload", exact: true }).click();
+    const close = page.getByRole("button", { name: "Close" });
+    await close.waitFor();
+    assert.equal(await page.locator("#confirm-title").textContent(), title);
+    assert.match(await page.locator("#confirm-text").innerText(), text);
+    await close.click();
+  }
+});
+
+test("a leave warns of the queued jobs, and reports all that has gone wrong", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  const queued = { messages: 1200, bytes: 1 };
+  mock.topics = () => [topic("jobs", 0, { routing: "queue", queued }), topic("events", 0, { queued })];
+  const page = await pageOf(t, mock);
+  await page.locator("#topics-rows").getByText("jobs").waitFor();
+  const left = [1000, 200].map((messages) => ({ topic: "jobs", messages }));
+  /** @type {[object, string, RegExp][]} */
+  const cases = [
+    [{ leave: { confirmed: 3, live: 9 }, broker: { left: [] } }, "Done", /^The node has left the cluster\.$/],
+    [{ broker: { left } }, "Messages were lost", /not delivered 1,200 messages: 1,200 in jobs\./],
+    [{ unsent: 1, unsent_broadcasts: 1 }, "Messages were lost", /has lost 1 broadcast\.$/],
+    [{ leave: { confirmed: 1, live: 2 } }, "The leave is incomplete", /Only 1 of 2 members/],
+    [{ failed_hooks: [{ name: "save", reason: "no disk" }] }, "The leave is incomplete", /"save".*no disk/],
+  ];
+  for (const [report, title, text] of cases) {
+    mock.respondToChange = (response) => response.end(JSON.stringify(report));
+    await page.getByRole("button", { name: "Leave…" }).click();
+    assert.match(await page.locator("#confirm-text").innerText(), /are lost\. Its queues have 1,200 jobs: 1,200 in jobs\.$/);
+    await page.getByRole("button", { name: "Leave", exact: true }).click();
     const close = page.getByRole("button", { name: "Close" });
     await close.waitFor();
     assert.equal(await page.locator("#confirm-title").textContent(), title);

@@ -1,7 +1,8 @@
-// The page as `rumormill dashboard` serves it, with two real nodes.
+// The page as `rumormill dashboard` serves it, with real nodes and a real broker.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -15,14 +16,22 @@ const TARGET = process.env["CARGO_TARGET_DIR"] ?? fileURLToPath(new URL("../../.
 const PROGRAM = process.env["RUMORMILL"] ?? join(TARGET, "debug", "rumormill");
 const NO_PROGRAM = process.env["CI"] !== "true" && !existsSync(PROGRAM) ? `there is no ${PROGRAM}: run \`cargo build\`` : false;
 
-test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_PROGRAM }, async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), "rumormill-page-"));
-  t.after(() => rm(folder, { recursive: true, force: true }));
-  const run = (/** @type {string[]} */ ...args) => {
+/**
+ * Returns a function that runs the program until the end of a test.
+ * @param {import("node:test").TestContext} t
+ */
+function runner(t) {
+  return (/** @type {string[]} */ ...args) => {
     const child = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "inherit"] });
     t.after(() => child.kill("SIGKILL"));
     return { child, lines: createInterface({ input: child.stdout })[Symbol.asyncIterator]() };
   };
+}
+
+test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_PROGRAM }, async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), "rumormill-page-"));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  const run = runner(t);
   const sockets = ["alice", "bob"].map((name) => join(folder, name));
   const [alice = "", bob = ""] = sockets;
   const common = ["--cluster", "page", "--open", "--preset", "local", "--listen", `unix://${folder}/alice.conn`];
@@ -46,5 +55,30 @@ test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_
   await page.locator("#attention li").filter({ hasText: /^bob failed/ }).waitFor();
   await page.locator("#events tr").filter({ hasText: "bob has failed" }).waitFor();
   assert.doesNotMatch(await page.locator("#attention").innerText(), /alert rules/);
+  assert.deepEqual(problems, []);
+});
+
+test("stopping a broker warns of its jobs, and shows their loss", { skip: SKIP || NO_PROGRAM }, async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), "rumormill-page-"));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  const run = runner(t);
+  const admin = join(folder, "admin");
+  const address = `unix://${folder}/broker`;
+  const broker = run("broker", "--admin", admin, "--listen", address, "--topic", "jobs:queue");
+  assert.match(String((await broker.lines.next()).value), /^listening on /);
+  assert.equal((await broker.lines.next()).value, "ready");
+  await once(run("pub", "jobs", "work", "--count", "3", "--broker", address).child, "exit");
+  const url = String((await run("dashboard", "--admin", admin).lines.next()).value);
+
+  const browser = await launch();
+  t.after(() => browser.close());
+  const { page, problems } = await open(browser, url);
+  await page.locator("#topics-rows").getByText("jobs").waitFor();
+  await page.getByRole("button", { name: "Stop…" }).click();
+  assert.match(await page.locator("#confirm-text").innerText(), /are lost\. Its queues have 3 jobs/);
+  await page.getByRole("button", { name: "Stop", exact: true }).click();
+  await page.getByRole("button", { name: "Close" }).waitFor();
+  assert.equal(await page.locator("#confirm-title").textContent(), "Messages were lost");
+  assert.match(await page.locator("#confirm-text").innerText(), /not delivered 3 messages: 3 in jobs/);
   assert.deepEqual(problems, []);
 });

@@ -56,6 +56,7 @@ const FILES: &[File] = files![
     ("/page/events.js", SCRIPT, "events.js"),
     ("/page/focus.js", SCRIPT, "focus.js"),
     ("/page/format.js", SCRIPT, "format.js"),
+    ("/page/leave.js", SCRIPT, "leave.js"),
     ("/page/main.js", SCRIPT, "main.js"),
     ("/page/model.js", SCRIPT, "model.js"),
     ("/page/picture.js", SCRIPT, "picture.js"),
