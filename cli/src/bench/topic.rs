@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::{
     sync::Notify,
     task::JoinSet,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::Error;
@@ -78,7 +78,9 @@ impl<'a> TopicBench<'a> {
     }
 
     async fn run_to_end(self, peer: &Peer) -> Result<TopicReport<'a>> {
+        let began = Instant::now();
         let publisher_client = self.connect(peer).await?;
+        let connect_time = began.elapsed();
         let mut clients = Vec::new();
         let mut subscriptions = Vec::new();
         for _ in 0..self.subscribers {
@@ -88,18 +90,25 @@ impl<'a> TopicBench<'a> {
         }
         let routing = subscriptions.first().map_or(Routing::Fanout, Subscription::routing);
         let stats = Arc::new(ReceiveStats::new(self.size, self.subscribers, routing));
-        let mut readers = JoinSet::new();
-        for (index, subscription) in subscriptions.into_iter().enumerate() {
-            readers.spawn(read(subscription, stats.clone(), index));
-        }
-        let publisher = publisher_client.publisher(self.topic.clone());
-        let (published, elapsed) = self.measure(&publisher, &stats, peer.timeouts().read).await?;
-        readers.shutdown().await;
+        let measured = if routing == Routing::Queue && has_backlog(&clients, connect_time).await {
+            drop(subscriptions);
+            Err(self.jobs_of_others())
+        } else {
+            let mut readers = JoinSet::new();
+            for (index, subscription) in subscriptions.into_iter().enumerate() {
+                readers.spawn(read(subscription, stats.clone(), index));
+            }
+            let publisher = publisher_client.publisher(self.topic.clone());
+            let measured = self.measure(&publisher, &stats, peer.timeouts().read).await;
+            readers.shutdown().await;
+            measured
+        };
         let mut closing = JoinSet::new();
         for client in clients.into_iter().chain([publisher_client]) {
             closing.spawn(async move { client.close(CLOSE_TIMEOUT).await });
         }
         closing.join_all().await;
+        let (published, elapsed) = measured?;
         let latency = stats.latency().clone();
         let delivered = stats.delivered();
         let lost = stats.lost.load(Relaxed);
@@ -123,10 +132,15 @@ impl<'a> TopicBench<'a> {
     }
 
     async fn subscribe(&self, client: &Client) -> Result<Subscription> {
-        let subscribed = client.subscribe_to(self.topic.as_str()).ack_policy(AckPolicy::Auto).await;
+        let subscribed =
+            client.subscribe_to(self.topic.as_str()).ack_policy(AckPolicy::Manual).await;
         subscribed.map_err(|source| {
             broker::Error::Subscribe { topic: self.topic.clone(), source: source.into() }.into()
         })
+    }
+
+    fn jobs_of_others(&self) -> crate::Error {
+        Error::JobsOfOthers { topic: self.topic.clone() }.into()
     }
 
     /// Publishes one message at a time for a fifth of the time, and then as fast as the slowest
@@ -163,7 +177,8 @@ impl<'a> TopicBench<'a> {
         Ok((published, start.elapsed()))
     }
 
-    /// Waits until the slowest subscriber is at most `ahead` messages behind.
+    /// Waits until the slowest subscriber is at most `ahead` messages behind. After a job of another
+    /// program, it waits until the queue has none of this run, and fails.
     async fn wait_for_subscribers(
         &self,
         stats: &ReceiveStats,
@@ -173,13 +188,14 @@ impl<'a> TopicBench<'a> {
     ) -> Result<()> {
         let mut deadline = Instant::now() + timeout;
         let mut before = stats.arrived();
-        while before + ahead < published {
+        let has_foreign_job = || stats.has_foreign_job.load(Relaxed);
+        while before + if has_foreign_job() { 0 } else { ahead } < published {
             let waited = timeout_at(deadline, stats.changed.notified()).await;
-            if stats.has_foreign_job.load(Relaxed) {
-                return Err(Error::JobsOfOthers { topic: self.topic.clone() }.into());
-            }
             let arrived = stats.arrived();
             if waited.is_err() && arrived == before {
+                if has_foreign_job() {
+                    break;
+                }
                 return Err(
                     Error::NothingArrives { topic: self.topic.clone(), after: timeout }.into()
                 );
@@ -189,20 +205,32 @@ impl<'a> TopicBench<'a> {
             }
             before = arrived;
         }
-        Ok(())
+        if has_foreign_job() { Err(self.jobs_of_others()) } else { Ok(()) }
     }
+}
+
+/// Returns whether a queue has sent jobs to consumers that have not read yet. Such jobs go back without
+/// counting as delivered. No frame says that a queue is empty, so this waits for a few round trips.
+async fn has_backlog(consumers: &[Client], connect_time: Duration) -> bool {
+    sleep_until(Instant::now() + MIN_BACKLOG_WAIT + 2 * connect_time).await;
+    consumers.iter().any(|client| client.stats().received > 0)
 }
 
 async fn read(mut subscription: Subscription, stats: Arc<ReceiveStats>, index: usize) {
     while let Some(first) = subscription.next().await {
         let mut next = Some(first);
         while let Some(incoming) = next {
-            // Asking for the next message would ack it.
             if stats.is_foreign_job(&incoming) {
+                // It is not acked, and goes back to the queue at the end.
                 stats.has_foreign_job.store(true, Relaxed);
-                return stats.changed.notify_one();
+            } else {
+                stats.record(index, &incoming);
+                if let (SubscriptionEvent::Message(job), Routing::Queue) =
+                    (&incoming, stats.routing)
+                {
+                    subscription.ack(job);
+                }
             }
-            stats.record(index, &incoming);
             next = subscription.try_next();
         }
         stats.changed.notify_one();
@@ -343,6 +371,8 @@ impl TopicReport<'_> {
 
 /// How long a client may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a queue gets at least to show that it has jobs.
+const MIN_BACKLOG_WAIT: Duration = Duration::from_millis(200);
 /// How far the publisher may be ahead of the slowest subscriber, in bytes and in messages.
 const MAX_IN_FLIGHT_BYTES: u64 = 4 << 20;
 const MAX_IN_FLIGHT_MESSAGES: u64 = 8_192;

@@ -8,7 +8,10 @@ use rumormill_testkit::soon;
 use serde_json::{Value, json};
 
 use super::{Folder, hosted, publish, stop, subscriber};
-use crate::program::process::{ProcessOutput, run};
+use crate::program::{
+    node::daemon::DaemonCommand,
+    process::{ProcessOutput, run},
+};
 
 /// The queues of a pattern. They park a job at its fifth failure, without delays.
 const QUEUES: [&str; 4] =
@@ -166,8 +169,8 @@ fn a_typing_error_in_the_name_of_a_queue_costs_no_job() {
     assert_eq!(stopped.code, Some(0), "{stopped:?}");
 }
 
-#[test]
-fn bench_leaves_the_jobs_of_other_programs_in_their_queue() {
+#[tokio::test]
+async fn bench_leaves_the_jobs_of_other_programs_in_their_queue() {
     let folder = Folder::new();
     let (_broker, addr) =
         folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "jobs:queue"]);
@@ -176,6 +179,24 @@ fn bench_leaves_the_jobs_of_other_programs_in_their_queue() {
     assert_eq!(publish(&addr, &["jobs", "real job", "--count", "3", "--ack"]).code, Some(0));
     let refused = run(&bench);
     assert!(refused.stderr.contains("has jobs of other programs"), "{refused:?}");
+    soon(async { while folder.get("/conns").await != json!([]) {} }).await;
+    assert_eq!(folder.get("/topics").await[0]["queued"]["messages"], 3);
     let left = subscriber(&addr, &["jobs", "--ack-on-write"]);
     (0..3).for_each(|_| left.wait_for_line("real job"));
+}
+
+#[tokio::test]
+async fn bench_takes_its_own_jobs_out_of_a_queue_that_gets_others_meanwhile() {
+    let folder = Folder::new();
+    let (_broker, addr) =
+        folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "jobs:queue"]);
+    let args = ["--broker", &addr, "--topic", "jobs", "--seconds", "600"];
+    let bench = DaemonCommand::command("bench").args(&args).start();
+    soon(async { while folder.get("/topics").await[0]["confirmed"] == 0 {} }).await;
+    assert_eq!(publish(&addr, &["jobs", "real job", "--ack"]).code, Some(0));
+    let refused = bench.finish();
+    assert!(refused.stderr.contains("has jobs of other programs"), "{refused:?}");
+    soon(async { while folder.get("/conns").await != json!([]) {} }).await;
+    assert_eq!(folder.get("/topics").await[0]["queued"]["messages"], 1);
+    assert_eq!(subscriber(&addr, &["jobs", "--count", "1"]).finish().stdout, ["real job"]);
 }
