@@ -7,6 +7,7 @@ use std::{
 };
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
+use rumormill_identity::SYSTEM_AUTHORITIES;
 use rumormill_transport_api::{
     Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race,
 };
@@ -33,13 +34,20 @@ pub(crate) async fn dial(
     target.refuse_from()?;
     // `HostPort` takes the default port from the scheme, and a program may register another one.
     let addr = &target.addr.with_scheme(FACTORY.scheme)?;
-    let settings = inner.settings.for_addr(addr)?;
-    let node = match target.expect {
-        Expect::Node(node) if !settings.caps().secure => Some(node),
-        _ => target.refuse_expectation().map(|()| None)?,
-    };
+    let mut settings = inner.settings.for_addr(addr)?;
     HostPort::parse_for_stream(addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(addr)?;
+    let accepts_any = !settings.caps().secure;
+    let node = match &target.expect {
+        Expect::Node(node) if accepts_any => Some(*node),
+        Expect::Name(name)
+            if accepts_any && name.eq_ignore_ascii_case(&host_port.certificate_name()) =>
+        {
+            settings.ca = Some(SYSTEM_AUTHORITIES.into());
+            None
+        }
+        _ => target.refuse_expectation().map(|()| None)?,
+    };
     let request = ConnectRequest::new(url(addr, &host_port, &settings)?);
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {

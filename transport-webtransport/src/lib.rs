@@ -38,7 +38,8 @@
 //! With the options `cert` and `key`, a listener shows the certificate of an authority. It is read again
 //! when its files have changed. Its address needs no hash and remains valid. Other programs than browsers
 //! dial it with the option `ca`, which names a file or `system`. An address without a port, such as
-//! `wt://example.com/events`, is verified by the authorities of the system.
+//! `wt://example.com/events`, is verified by the authorities of the system. So is a dial without these options
+//! that expects the [name](rumormill_transport_api::Expect::Name) of its host.
 //!
 //! # Limits
 //!

@@ -89,7 +89,10 @@ impl Verifier {
                 rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer),
             ) => {
                 let what = format!("proving a node's key by the certificate at {addr}");
-                Error::unsupported(what, "use the option cert_hash or ca")
+                Error::unsupported(
+                    what,
+                    "use the option cert_hash or ca, or name the authority in SSL_CERT_FILE",
+                )
             }
             (_, problem) => handshake_error(addr, problem),
         })

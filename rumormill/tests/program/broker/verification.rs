@@ -40,7 +40,7 @@ fn a_client_needs_the_id_of_a_broker_beyond_the_loopback() {
     in_namespaces(SET_UP, || {
         let folder = Folder::new();
         let listen = LISTENERS.map(|addr| ["--listen", addr]).concat();
-        let (broker, _) = folder.broker(&[&listen[..], &["--topic", "orders"]].concat());
+        let (broker, _) = folder.broker(&[&listen[..], &["--topic", "orders", "--open"]].concat());
         let note = broker.wait_for_stderr(|line| line.contains("a fresh key"));
         let id = note.split(' ').nth(1).expect("an id");
         let other = SecretKey::generate().node().to_string();
@@ -81,7 +81,8 @@ fn a_hash_or_an_authority_verifies_a_broker() {
         let web = ["wss://127.0.0.1:8443", "wt://127.0.0.1:8443"];
         let [wss, wt] = web.map(|addr| format!("{addr}?cert={cert}&key={key}"));
         let listen = ["--listen", LISTENERS[3], "--listen", &wss, "--listen", &wt];
-        let (broker, with_hash) = folder.broker(&[&listen[..], &["--topic", "orders"]].concat());
+        let (broker, with_hash) =
+            folder.broker(&[&listen[..], &["--topic", "orders", "--open"]].concat());
         assert_published(&by_name(&with_hash), &[]);
         for addr in web.map(by_name) {
             assert_refused(&addr, &[], "?ca=FILE");
@@ -101,6 +102,32 @@ fn a_hash_or_an_authority_verifies_a_broker() {
         let (broker, _) = folder.broker(&[&listen[..], &files].concat());
         LISTENERS[..2].iter().for_each(|addr| assert_published(&by_name(addr), &files));
         assert_eq!(stop(broker).code, Some(0));
+    });
+}
+
+#[test]
+fn pub_acts_for_a_node_whose_broker_has_the_certificate_of_an_authority() {
+    in_namespaces("ip link set lo up\nip addr add 10.0.0.1/32 dev lo", || {
+        let [folder, other] = [(); 2].map(|()| Folder::new());
+        Authority::generate().write(folder.0.path(), "10.0.0.1");
+        Authority::generate().write(other.0.path(), "10.0.0.1");
+        let [cert, key, admin] = ["cert.pem", "key.pem", "admin"].map(|name| folder.path(name));
+        let listen = format!("broker.listen=wt://10.0.0.1:4400?cert={cert}&key={key}");
+        let node = DaemonCommand::new()
+            .args(&["--cluster", "c", "--open", "--listen", "10.0.0.1:7001", "--admin", &admin])
+            .args(&["--set", &listen, "--set", "topics=orders"])
+            .start();
+        node.wait_for_line("ready");
+        let [trusted, untrusted] = [&folder, &other].map(|authority| {
+            let command =
+                DaemonCommand::command("pub").env("SSL_CERT_FILE", &authority.path("ca.pem"));
+            command.args(&["orders", "card", "--admin", &admin]).start().finish()
+        });
+        assert_eq!(trusted.code, Some(0), "{trusted:?}");
+        assert!(
+            untrusted.code != Some(0) && untrusted.stderr.contains("SSL_CERT_FILE"),
+            "{untrusted:?}"
+        );
     });
 }
 
