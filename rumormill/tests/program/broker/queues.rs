@@ -1,11 +1,14 @@
 //! What an operator does with queues: removing them, and handling their parked jobs.
 
+use std::time::Duration;
+
 use rumormill::{
     admin::{AdminAddr, Client, ClientError},
     broker::{AckPolicy, SubscriptionEvent, connect},
 };
 use rumormill_testkit::soon;
 use serde_json::{Value, json};
+use tokio::time::interval;
 
 use super::{Folder, hosted, publish, stop, subscriber};
 use crate::program::{
@@ -190,9 +193,16 @@ async fn bench_takes_its_own_jobs_out_of_a_queue_that_gets_others_meanwhile() {
     let folder = Folder::new();
     let (_broker, addr) =
         folder.broker(&["--listen", "tcp://127.0.0.1:0", "--topic", "jobs:queue"]);
-    let args = ["--broker", &addr, "--topic", "jobs", "--seconds", "600"];
+    let args = ["--broker", &addr, "--topic", "jobs", "--seconds", "40"];
     let bench = DaemonCommand::command("bench").args(&args).start();
-    soon(async { while folder.get("/topics").await[0]["confirmed"] == 0 {} }).await;
+    // It begins with one message at a time.
+    let mut ticks = interval(Duration::from_millis(20));
+    soon(async {
+        while folder.get("/topics").await[0]["queued"]["messages"].as_u64() < Some(2) {
+            ticks.tick().await;
+        }
+    })
+    .await;
     assert_eq!(publish(&addr, &["jobs", "real job", "--ack"]).code, Some(0));
     let refused = bench.finish();
     assert!(refused.stderr.contains("has jobs of other programs"), "{refused:?}");
