@@ -55,7 +55,7 @@ pub(crate) use self::{
     conn::ClientConn,
     conn_guard::ConnGuard,
     crossing::{Bridge, Outgoing, Receivers},
-    deferred::Deferred,
+    deferred::{Deferred, MAX_BLOCK_OVERHEAD},
     direct::Audience,
     outbox::{ReadyTopic, WriteAction},
     pattern_index::PatternIndex,

@@ -143,6 +143,27 @@ impl Topic {
         })
     }
 
+    /// Does the same for a publisher that cannot learn of a refusal. Returns false if the topic blocks
+    /// and the broker has no memory for the block now. It is then not counted, and has to be offered again.
+    pub(crate) fn offer(
+        &mut self,
+        now: Instant,
+        from: ConnId,
+        block: &Block,
+        out: &mut Vec<Output>,
+    ) -> Result<bool, RefusedWhy> {
+        let admitted = self.admit(now, from, None, block.clone(), out);
+        self.router.retain(now);
+        let may_wait = |context: &TopicContext| {
+            context.config.policy == OverflowPolicy::Block
+                && context.stored_len(block) + MemoryLimiter::OVERHEAD <= context.memory.limit()
+        };
+        if admitted == Err(RefusedWhy::Memory) && may_wait(&self.context) {
+            return Ok(false);
+        }
+        admitted.map(|()| true).inspect_err(|why| self.refuse(from, *why, block, out))
+    }
+
     /// Counts a block that the driver has refused.
     pub(crate) fn refuse(
         &mut self,

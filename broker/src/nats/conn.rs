@@ -6,10 +6,12 @@ use std::{
     iter,
     net::SocketAddr,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_transport_api::excerpt;
+use tokio::time::{Instant, sleep_until};
 
 use super::{
     connect::{ClientOptions, Description},
@@ -19,7 +21,7 @@ use super::{
     subscription::Ack,
     subscriptions::Subscriptions,
 };
-use crate::{Routing, server::ClientConn};
+use crate::{OverflowPolicy, Routing, server::ClientConn, wire::RefusedWhy};
 
 /// What the read loop and the write loop of a NATS client share.
 pub(super) struct NatsConn {
@@ -75,6 +77,23 @@ impl NatsConn {
     /// Logs that messages of the client were refused. Its protocol has no reply for most reasons.
     pub(super) fn warn_of_drop(&self, reason: impl Display) {
         self.server.warn(&self.client, "messages of a NATS client are dropped", reason);
+    }
+
+    /// Returns whether the client may publish to a subject whose topic makes publishers wait.
+    pub(super) fn is_blocked_by(&self, subject: &[u8]) -> bool {
+        let config = self.server.inner.current_config();
+        let entry = str::from_utf8(subject).ok().and_then(|name| config.entry_of_text(name));
+        entry.is_some_and(|(_, topic)| {
+            topic.effective_policy() == OverflowPolicy::Block
+                && self.client.identity().is_in(&topic.publish)
+        })
+    }
+
+    /// Waits before the next attempt to get memory. Nothing signals that there is some: it is freed by each
+    /// write and ack, and delivered messages that a topic only keeps give way without being freed first.
+    pub(super) async fn wait_for_memory(&self) {
+        self.server.warn(&self.client, "a NATS client has to wait", RefusedWhy::Memory);
+        sleep_until(Instant::now() + MEMORY_RETRY_INTERVAL).await;
     }
 
     /// Tells the client that it may not do something. It stays connected after this error alone.
@@ -139,13 +158,14 @@ impl Drop for NatsConn {
 }
 
 /// Returns the error of nats-server for a missing permission. Clients show a hint after it as it is.
-fn violation(operation: &str, subject: &str, group: Option<&str>, hint: &str) -> String {
+pub(super) fn violation(operation: &str, subject: &str, group: Option<&str>, hint: &str) -> String {
     let quoted = |name: &str| format!("\"{}\"", name.replace('\\', r"\\").replace('"', "\\\""));
     let queue = group.map(|group| format!(" using queue {}", quoted(group))).unwrap_or_default();
     format!("-ERR 'Permissions Violation for {operation} to {}{queue}{hint}'\r\n", quoted(subject))
 }
 
+const MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const NO_ACKS: &str = ": NATS clients do not ack, so a crash would lose the jobs of this queue; \
     to accept that, set allow_unacked = true for the topic";
-const UNTRUSTED: &str = ": a client that is not local needs an account (option auth), a topic that \
-    lists anybody, or an open broker (broker --open, or broker.open of a node)";
+const UNTRUSTED: &str =
+    ": the client needs an account, a topic that lists anybody, or broker --open";

@@ -6,7 +6,7 @@ use rumormill_transport_api::Counter;
 use tokio::io::AsyncReadExt;
 
 use super::{
-    op::{Op, ParseError, announced_len, parse},
+    op::{Op, ParseError, announced, parse},
     stream::ReadHalf,
 };
 
@@ -84,7 +84,7 @@ impl Input {
             counter.add(matches!(op, Op::Publish(_)).into());
             self.consume(len);
         }
-        if let Some(len) = announced_len(self.bytes()) {
+        if let Some((_, len)) = announced(self.bytes()) {
             counter.add(1);
             self.skip(len);
         }

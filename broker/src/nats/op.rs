@@ -115,15 +115,15 @@ pub fn parse(input: &[u8], max_payload: usize) -> Result<Option<(Op<'_>, usize)>
     Ok(Some((op, len)))
 }
 
-/// Returns the length of the message with which the input begins, once its line is complete.
-pub(super) fn announced_len(input: &[u8]) -> Option<usize> {
+/// Returns the subject and the length of the message with which the input begins, once its line is complete.
+pub(super) fn announced(input: &[u8]) -> Option<(&[u8], usize)> {
     let Ok(Some((Kind::Publish | Kind::PublishWithHeaders, rest))) = kind(input) else {
         return None;
     };
     let (line, body) = rest.split_at(line_len(rest).ok()??);
     let (arguments, count) = split(line.trim_ascii_end()).ok()?;
     let len = number(arguments.get(count.checked_sub(1)?)?).ok()?;
-    Some(input.len() - body.len() + len + 2)
+    Some((*arguments.first()?, input.len() - body.len() + len + 2))
 }
 
 /// Returns the kind of the first operation, and what follows its name.

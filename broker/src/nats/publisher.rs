@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_transport_api::excerpt;
 
 use super::{
-    conn::NatsConn,
+    conn::{NatsConn, violation},
     connect::ClientOptions,
     headers,
     op::{Op, ParseError, Publish, parse},
@@ -31,6 +31,8 @@ pub(super) struct Publisher {
     block: BlockBuilder,
     /// A topic that had no room. Until it has, no further message is published.
     parked_in: Option<Arc<SharedTopic>>,
+    /// Messages for the subject that wait for memory. No further message is published before them.
+    held: Option<Block>,
     /// So many of the next messages were a run that could not go directly, and are not tried as one again.
     singles: usize,
     /// What it has done beyond reading bytes, in bytes that take as long.
@@ -48,6 +50,7 @@ impl Publisher {
             subject: String::new(),
             block: BlockBuilder::default(),
             parked_in: None,
+            held: None,
             singles: 0,
             extra_cost: 0,
             has_tracing: false,
@@ -115,16 +118,23 @@ impl Publisher {
 
     /// Returns whether the caller has to [`wait`](Self::wait) before the next operation.
     pub(super) fn must_wait(&self) -> bool {
-        self.parked_in.is_some() || self.deferred.must_wait()
+        self.parked_in.is_some() || self.held.is_some() || self.deferred.must_wait()
     }
 
     /// Wakes the subscribers, and waits until there is room for further messages. Cancel-safe.
-    pub(super) async fn wait(&mut self) {
+    pub(super) async fn wait(&mut self) -> Result<(), ParseError> {
         self.deferred.run_and_wait().await;
+        while self.held.is_some() {
+            self.conn.wait_for_memory().await;
+            let published = self.held.take().map_or(Ok(0), |block| self.publish_block(block));
+            published.map(drop).or_else(|why| self.report(why))?;
+            self.deferred.run_and_wait().await;
+        }
         if let Some(topic) = &self.parked_in {
             topic.wait_until(|state| !state.topic.has_parked_from(self.conn.client.id)).await;
             self.parked_in = None;
         }
+        Ok(())
     }
 
     /// Forwards a message that is published to no topic:
@@ -299,7 +309,7 @@ impl Publisher {
 
     /// Returns the number of subscribers that get the messages.
     fn publish_block(&mut self, block: Block) -> Result<usize, RefusedWhy> {
-        let Self { conn, topics, deferred, subject, parked_in, .. } = self;
+        let Self { conn, topics, deferred, subject, parked_in, held, .. } = self;
         let crossing = conn.server.inner.crossing(subject);
         let mut forwarded = None;
         let conn = &conn.client;
@@ -314,10 +324,13 @@ impl Publisher {
                 // A message that is too long ends the conn, but takes no earlier ones along.
                 let earlier = block.split_before_longer(state.max_message);
                 let mut publish = |block: Block| {
-                    let copy = crossing.as_ref().map(|crossing| (crossing, block.clone()));
-                    state.topic.publish(now, conn.id, None, block, out)?;
-                    let queued = copy.and_then(|(to, block)| to.forward(Outgoing::Block(&block)));
-                    forwarded = forwarded.or(queued);
+                    if state.topic.offer(now, conn.id, &block, out)? {
+                        let queued =
+                            crossing.as_ref().and_then(|to| to.forward(Outgoing::Block(&block)));
+                        forwarded = forwarded.or(queued);
+                    } else {
+                        *held = Some(block);
+                    }
                     Ok(())
                 };
                 let published = earlier.map_or(Ok(()), &mut publish);
@@ -329,7 +342,7 @@ impl Publisher {
         let (subscribers, is_held) = published?;
         self.extra_cost += BLOCK_COST * (1 + subscribers);
         let wanting = subscribers.saturating_sub(mem::take(&mut self.deferred.unwanted));
-        Ok(wanting.max((is_held || has_crossed).into()))
+        Ok(wanting.max((is_held || has_crossed || self.held.is_some()).into()))
     }
 
     /// Tells the client, as far as its protocol can, that messages were refused.
@@ -347,10 +360,21 @@ impl Publisher {
             }
             _ => self.conn.warn_of_drop(format_args!("'{subject}': {why}")),
         }
-        if matches!(why, RefusedWhy::NotAllowed | RefusedWhy::UnknownTopic) {
+        if why == RefusedWhy::Memory && self.conn.is_blocked_by(self.subject.as_bytes()) {
+            // The topic cannot be created, or can never hold the message. Other errors would end the conn.
+            let hint = format!(": {why}");
+            self.conn.outbox.push_line(violation("Publish", &self.subject, None, &hint));
+        } else if matches!(why, RefusedWhy::NotAllowed | RefusedWhy::UnknownTopic) {
             self.conn.deny("Publish", &self.subject, None);
         }
         Ok(())
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        let held = self.held.as_ref().map_or(0, Block::count);
+        self.conn.server.inner.counters.while_closing.add(held.into());
     }
 }
 

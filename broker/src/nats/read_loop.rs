@@ -13,11 +13,11 @@ use super::{
     conn::NatsConn,
     connect::{ClientOptions, Connect},
     input::Input,
-    op::{Op, announced_len, parse},
+    op::{Op, announced, parse},
     publisher::Publisher,
     subscriptions::Request,
 };
-use crate::{memory::MemoryPermit, wire::RefusedWhy};
+use crate::{memory::MemoryPermit, server::MAX_BLOCK_OVERHEAD, wire::RefusedWhy};
 
 /// The read loop of a NATS client.
 pub(super) struct ReadLoop {
@@ -25,6 +25,8 @@ pub(super) struct ReadLoop {
     publisher: Publisher,
     options: ClientOptions,
     ping_interval: Duration,
+    /// The memory for a message that has arrived in part, until so many bytes of it are here.
+    partial: Option<(usize, [MemoryPermit; 2])>,
 }
 
 /// Why the operations that have arrived are not handled further.
@@ -40,7 +42,7 @@ impl ReadLoop {
     pub(super) fn new(conn: &Arc<NatsConn>, ping_interval: Duration) -> Self {
         let publisher = Publisher::new(conn);
         let options = ClientOptions::default();
-        Self { conn: conn.clone(), publisher, options, ping_interval }
+        Self { conn: conn.clone(), publisher, options, ping_interval, partial: None }
     }
 
     /// Handles the client's operations until it closes the conn.
@@ -49,9 +51,12 @@ impl ReadLoop {
         let mut ping_timer = pin!(sleep_until(last_received + self.ping_interval));
         let mut pings = 0;
         loop {
+            // It is released before the complete message needs memory in its topic.
+            self.partial.take_if(|(len, _)| *len <= input.bytes().len());
             self.handle_all(input).await?;
-            // They are released before the complete message needs memory in its topic.
-            let _permits = self.hold_partial(input);
+            while timeout(self.ping_interval, self.hold_partial(input)).await.is_err() {
+                self.conn.outbox.push_line("PING\r\n");
+            }
             tokio::select! {
                 biased;
                 // Cancel-safe: what has arrived is in `input`.
@@ -76,24 +81,39 @@ impl ReadLoop {
         }
     }
 
-    /// Acquires the memory for the part of a message that has arrived. If there is none, the message is
-    /// refused, as a complete one would be, and the rest of it is not stored.
-    fn hold_partial(&mut self, input: &mut Input) -> Option<[MemoryPermit; 2]> {
-        let server = &self.conn.server;
+    /// Acquires the memory for a message that has arrived in part. If there is none, the client waits for a
+    /// topic that blocks. Otherwise the message is refused, and the rest of it is not stored. Cancel-safe.
+    async fn hold_partial(&mut self, input: &mut Input) {
         let arrived = input.bytes().len();
-        let len = (arrived > MAX_UNCOUNTED_LEN).then(|| announced_len(input.bytes()))??;
-        self.publisher.deferred.make_room_for(arrived);
-        let share = server.partial_memory.try_acquire(arrived);
-        let permits =
-            share.and_then(|share| Some([share, server.inner.memory.try_acquire(arrived)?]));
-        self.publisher.deferred.run();
-        if permits.is_none() {
+        if self.partial.is_some() || arrived <= MAX_UNCOUNTED_LEN {
+            return;
+        }
+        let Some((subject, len)) = announced(input.bytes()) else { return };
+        let conn = self.conn.clone();
+        let whole = len + MAX_BLOCK_OVERHEAD;
+        let limit = || conn.server.partial_memory.limit().min(conn.server.inner.memory.limit());
+        // The client gets memory for all of it, or clients with a part each could wait for each other.
+        while whole <= limit() && conn.is_blocked_by(subject) {
+            if let Some(permits) = self.acquire(whole) {
+                self.partial = Some((len, permits));
+                return;
+            }
+            conn.wait_for_memory().await;
+        }
+        self.partial = self.acquire(arrived).map(|permits| (arrived, permits));
+        if self.partial.is_none() {
             input.skip(len);
-            server.inner.counters.refuse_without_topic(RefusedWhy::Memory, 1);
-            self.conn.warn_of_drop(RefusedWhy::Memory);
+            conn.server.inner.counters.refuse_without_topic(RefusedWhy::Memory, 1);
+            conn.warn_of_drop(RefusedWhy::Memory);
             self.confirm();
         }
-        permits
+    }
+
+    fn acquire(&mut self, len: usize) -> Option<[MemoryPermit; 2]> {
+        let server = &self.conn.server;
+        self.publisher.deferred.make_room_for(len);
+        self.publisher.deferred.run();
+        Some([server.partial_memory.try_acquire(len)?, server.inner.memory.try_acquire(len)?])
     }
 
     fn ping(&self, unanswered: &mut u32) -> Result<(), ClientError> {
@@ -116,10 +136,13 @@ impl ReadLoop {
             // What came before an error is published.
             let flushed = self.publisher.flush();
             // Nothing is read while a topic blocks, so only a write shows that the client has left.
-            while timeout(self.ping_interval, self.publisher.wait()).await.is_err() {
-                self.conn.outbox.push_line("PING\r\n");
-            }
-            let pause = flushed.map_err(ClientError::from).and(pause)?;
+            let waited = loop {
+                match timeout(self.ping_interval, self.publisher.wait()).await {
+                    Ok(waited) => break waited,
+                    Err(_) => self.conn.outbox.push_line("PING\r\n"),
+                }
+            };
+            let pause = flushed.and(waited).map_err(ClientError::from).and(pause)?;
             self.conn.outbox.room().await;
             if MAX_COST_PER_TURN <= self.publisher.extra_cost + consumed {
                 self.publisher.extra_cost = 0;

@@ -262,4 +262,4 @@ fn dispatch_to_member(
 }
 
 /// An upper bound for what a topic stores with a block, in bytes.
-const MAX_BLOCK_OVERHEAD: usize = 1_024;
+pub(crate) const MAX_BLOCK_OVERHEAD: usize = 1_024;

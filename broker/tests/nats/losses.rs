@@ -1,7 +1,9 @@
 //! Messages of NATS clients are not lost by the way, and those that end are counted.
 
-use rumormill_broker::{Limits, TopicConfig, wire::RefusedWhy};
-use rumormill_testkit::until;
+use rumormill_broker::{
+    AckPolicy, Config, Limits, SubscriptionEvent, TopicConfig, wire::RefusedWhy,
+};
+use rumormill_testkit::{soon, until};
 
 use super::raw_client::{RawClient, any_topic, config, publish, request, start, unacked_queue};
 
@@ -75,4 +77,48 @@ async fn messages_of_a_conn_that_is_being_closed_are_counted() {
     let mut client = RawClient::with(&addr, "").await;
     client.send(&format!("CONNECT [\r\n{}", publish("a", "late").repeat(3))).await;
     until(|| test.broker.discarded().while_closing == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_wait_while_the_memory_is_full() {
+    const MEMORY: usize = 2 << 20;
+    // Jobs that come in blocks, one by one, and in several reads.
+    for (len, message) in
+        [(1_000, publish as fn(&str, &str) -> String), (1_000, request), (300_000, publish)]
+    {
+        let limits = Limits { memory: MEMORY, ..Limits::default() };
+        let topics = Config { limits, ..config([("jobs", TopicConfig::queue())]) };
+        let (test, addr) = start(topics, "").await;
+        let count = 3 * MEMORY / len;
+        let job = move |number: usize| format!("{number:<8}{}", "x".repeat(len));
+        let mut client = RawClient::with(&addr, "").await;
+        let jobs: String = (0..count).map(|number| message("jobs", &job(number))).collect();
+        let publisher = tokio::spawn(async move { client.exchange(&jobs).await });
+        until(|| test.broker.stats().memory_used > MEMORY - len.max(70_000) - 2_000).await;
+
+        let worker = test.client().await;
+        let mut queue =
+            worker.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.expect("a queue");
+        for number in 0..count {
+            let Some(SubscriptionEvent::Message(got)) = soon(queue.next()).await else {
+                panic!("no job")
+            };
+            assert!(got.payload == job(number), "job {number} of {len} bytes is missing");
+            queue.ack(&got);
+        }
+        assert_eq!(publisher.await.expect("no panic"), "");
+        assert!(test.broker.stats().topics["jobs"].refused.is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_whose_queue_cannot_be_created_gets_an_error() {
+    let limits = Limits { memory: 1 << 20, ..Limits::default() };
+    let (test, addr) =
+        start(Config { limits, ..config([("jobs.*", TopicConfig::queue())]) }, "").await;
+    let jobs: String = (0..300).map(|tenant| publish(&format!("jobs.{tenant}"), "x")).collect();
+    let errors = RawClient::with(&addr, "").await.exchange(&jobs).await;
+    let refused = errors.matches("memory for messages is full").count() as u64;
+    assert!(refused > 0);
+    assert_eq!(test.broker.stats().topics["jobs.*"].queued.messages + refused, 300);
 }
