@@ -167,7 +167,8 @@ pub enum OverflowPolicy {
 pub enum Access {
     /// The clients that the operator has named in some way:
     ///
-    /// - those on the loopback or a local transport, unless a proxy forwards them or the broker has accounts;
+    /// - local ones, unless the broker has accounts. They use a local transport, or both ends of their
+    ///   connection are on the loopback. A listener for browsers has none;
     /// - holders of an account, or of a certificate from the authority of their listener;
     /// - live members of the cluster whose node hosts the broker, and holders of the broker's own key;
     /// - the hub of the uplink.
@@ -175,15 +176,15 @@ pub enum Access {
     Trusted,
     /// All clients that can connect.
     Anybody,
-    /// Clients that have proven one of these identities. With an empty list, no client.
+    /// Clients that one of these entries names. With an empty list, no client.
     Only(Vec<Principal>),
-    /// Those of them that are also trusted. The broker derives this for a dead-letter topic.
+    /// Clients that each of these admits. The broker derives this where several entries restrict a topic.
     #[doc(hidden)]
-    OnlyTrusted(Vec<Principal>),
+    All(Vec<Self>),
 }
 
-// Complete: these are the parts of a `PeerIdentity`, and a node has to show each one in its configuration.
-/// An identity that a transport or a signature can prove.
+// Complete: a node has to show each one in its configuration.
+/// An entry of an access list: an identity that a transport or a signature can prove, or the trusted clients.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Principal {
     /// The node with this key.
@@ -194,6 +195,8 @@ pub enum Principal {
     Uid(u32),
     /// A process with this primary group, over a Unix socket.
     Gid(u32),
+    /// Any [trusted](Access::Trusted) client.
+    Trusted,
 }
 
 /// Lets a client subscribe to a fanout topic as a member of one group, although
@@ -270,16 +273,34 @@ impl Access {
     /// Returns whether a client with these proven identities is admitted by any broker. Whether a client is
     /// [trusted](Self::Trusted) depends on more than these.
     pub fn admits(&self, proofs: &[PeerIdentity]) -> bool {
+        self.admits_client(proofs, false)
+    }
+
+    pub(crate) fn admits_client(&self, proofs: &[PeerIdentity], is_trusted: bool) -> bool {
         match self {
+            Self::All(each) => each.iter().all(|access| access.admits_client(proofs, is_trusted)),
             Self::Anybody => true,
-            Self::OnlyTrusted(_) | Self::Trusted => false,
-            Self::Only(principals) => principals.iter().any(|who| who.is_proven_by(proofs)),
+            Self::Only(listed) => listed
+                .iter()
+                .any(|who| is_trusted && *who == Principal::Trusted || who.is_proven_by(proofs)),
+            Self::Trusted => is_trusted,
+        }
+    }
+
+    /// Returns whether it matters here that a client is trusted.
+    #[doc(hidden)]
+    pub fn depends_on_trust(&self) -> bool {
+        match self {
+            Self::All(each) => each.iter().any(Self::depends_on_trust),
+            Self::Anybody => false,
+            Self::Only(listed) => listed.contains(&Principal::Trusted),
+            Self::Trusted => true,
         }
     }
 }
 
 impl Principal {
-    pub(crate) fn is_proven_by(&self, proofs: &[PeerIdentity]) -> bool {
+    fn is_proven_by(&self, proofs: &[PeerIdentity]) -> bool {
         proofs.iter().any(|proof| match (self, proof) {
             (Self::Node(wanted), PeerIdentity::Node(node)) => wanted == node,
             (Self::Name(wanted), PeerIdentity::Name(name)) => wanted.eq_ignore_ascii_case(name),

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 #[cfg(feature = "broker")]
-use rumormill_broker::Access;
+use rumormill_broker::{Access, Principal};
 
 #[cfg(feature = "broker")]
 use super::Broker;
@@ -98,8 +98,16 @@ fn in_effect(list: &Access, is_open: bool) -> &Access {
 #[cfg(feature = "broker")]
 fn take_list(old: &Access, new: &Access, may_grant: bool) -> Access {
     match (old, new) {
-        (Access::Only(old), Access::Only(new)) if !may_grant => {
-            Access::Only(old.iter().filter(|client| new.contains(client)).cloned().collect())
+        // As after an edit to the default, it is not known which of the named clients are trusted.
+        (Access::Only(named), Access::Only(new))
+            if *new == [Principal::Trusted] && !old.depends_on_trust() =>
+        {
+            Access::Only(named.clone())
+        }
+        (Access::Only(old), Access::Only(new)) => {
+            let is_named = |client: &Principal| may_grant && *client != Principal::Trusted;
+            let taken = new.iter().filter(|client| is_named(client) || old.contains(client));
+            Access::Only(taken.cloned().collect())
         }
         (Access::Anybody, _) | (_, Access::Only(_)) => new.clone(),
         _ => old.clone(),

@@ -69,7 +69,7 @@ pub(super) const KEYS: &[Key<Draft>] = keys! {
     "keep_time", Live OrKeyword("off", DurationRange { min: MS, max: DAY }), |c| c.topic.retention.max_age,
         "How long those messages are kept. \"off\": until there are more.";
     "publish", Live Principals, |c| c.topic.publish,
-        "Which clients may publish: [\"trusted\"] for local clients unless the broker has accounts, holders of an account or a certificate, members of the hosting cluster and the hub; [\"anybody\"] for all; or a list of node ids, \"name:NAME\" of a certificate, and \"uid:1000\" or \"gid:100\" of a process over a Unix socket. Empty: none.";
+        "Which clients may publish: [\"anybody\"] for all, or a list of node ids, \"name:NAME\" of a certificate, \"uid:1000\" or \"gid:100\" of a process over a Unix socket, and \"trusted\". That stands for local clients unless the broker has accounts, holders of an account or a certificate, members of the hosting cluster and the hub. Empty: none. Unless set: the trusted clients, or all in an open broker.";
     "subscribe", Live Principals, |c| c.topic.subscribe,
         "Which clients may subscribe, in the same form.";
     "subscribe_in_group", Live GROUP_PERMISSIONS, |c| c.topic.groups,
@@ -208,7 +208,7 @@ impl Rule for Principals {
 
     fn takes(&self) -> String {
         format!(
-            "[\"{TRUSTED}\"], [\"{ANYBODY}\"], or a list of up to {MAX_PRINCIPALS} node ids, \"name:NAME\", \"uid:1000\" or \"gid:100\""
+            "[\"{ANYBODY}\"], or a list of up to {MAX_PRINCIPALS} node ids, \"name:NAME\", \"uid:1000\", \"gid:100\" or \"{TRUSTED}\""
         )
     }
 
@@ -217,15 +217,9 @@ impl Rule for Principals {
             invalid.push(InvalidValue::malformed(from, self));
             return None;
         };
-        let keyword = |item: &RawValue| match item.text() {
-            Some(ANYBODY) => Some(Access::Anybody),
-            Some(TRUSTED) => Some(Access::Trusted),
-            _ => None,
-        };
-        if let [only] = &*items
-            && let Some(access) = keyword(only)
-        {
-            return Some(access);
+        let is_anybody = |item: &RawValue| item.text() == Some(ANYBODY);
+        if matches!(&*items, [only] if is_anybody(only)) {
+            return Some(Access::Anybody);
         }
         if items.len() > MAX_PRINCIPALS {
             invalid.push(InvalidValue::out_of_range(from, self));
@@ -234,7 +228,7 @@ impl Rule for Principals {
         let mut all = Vec::new();
         let mut seen = BTreeSet::new();
         for item in &items {
-            if keyword(item).is_some() {
+            if is_anybody(item) {
                 invalid
                     .push(InvalidValue::refused(item, "stands alone; leave the others out, or it"));
                 continue;
@@ -250,13 +244,16 @@ impl Rule for Principals {
     }
 
     fn show(&self, value: &Access) -> Option<Value> {
-        Some(Value::List(match value {
-            Access::Anybody => vec![Value::text(ANYBODY)],
-            Access::Trusted => vec![Value::text(TRUSTED)],
-            Access::Only(principals) | Access::OnlyTrusted(principals) => {
-                principals.iter().filter_map(|it| PRINCIPAL.show(it)).collect()
+        match value {
+            Access::Anybody => Some(Value::List(vec![Value::text(ANYBODY)])),
+            Access::Only(listed) => {
+                Some(Value::List(listed.iter().filter_map(|it| PRINCIPAL.show(it)).collect()))
             }
-        }))
+            // The default is not spelled out, since a list would also hold in an open broker.
+            Access::Trusted => None,
+            // Only a running broker derives this. Showing it as the default would admit more clients.
+            Access::All(_) => Some(Value::List(Vec::new())),
+        }
     }
 }
 
@@ -266,6 +263,7 @@ pub(super) fn show_principal(principal: &Principal) -> String {
         Principal::Name(name) => format!("name:{name}"),
         Principal::Uid(uid) => format!("uid:{uid}"),
         Principal::Gid(gid) => format!("gid:{gid}"),
+        Principal::Trusted => TRUSTED.into(),
     }
 }
 
@@ -440,6 +438,7 @@ fn parse_principal(text: &str) -> Result<Principal, String> {
         Some(("name", name)) => Ok(Principal::Name(name.into())),
         Some(("uid", uid)) => number(uid).map(Principal::Uid),
         Some(("gid", gid)) => number(gid).map(Principal::Gid),
+        None if text == TRUSTED => Ok(Principal::Trusted),
         None if text.starts_with("node1") => (node().parse)(text).map(Principal::Node),
         #[cfg(feature = "nats")]
         None if text.starts_with('U') && text.len() == NKEY_LEN => {

@@ -11,6 +11,8 @@ mod leave;
 mod leave_hooks;
 mod metrics;
 mod not_ready;
+#[cfg(feature = "broker")]
+mod older_broker;
 mod operator;
 mod reload;
 pub(crate) mod replaced;
@@ -671,7 +673,7 @@ impl Node {
     }
 
     /// The addresses of the brokers that live members host, this node included, each with its member
-    /// and in the order of their ids. Left out are addresses of other members that `reach` in the
+    /// and in the order of their starts, so that a restarted one comes last. Left out are addresses of other members that `reach` in the
     /// configuration does not allow, and their names unless `reach.names` is set, since the caller would resolve them.
     ///
     /// Brokers share messages only through an uplink. Clients that try the addresses in this order meet at the same

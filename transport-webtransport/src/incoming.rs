@@ -122,10 +122,6 @@ impl ListenerContext {
             return Err(self.refuse(&connection, send, refusal).await);
         }
         let headers = request.map(|request| request.headers).unwrap_or_default();
-        let origins = &self.settings.origins;
-        let is_forwarded = headers
-            .iter()
-            .any(|(name, value)| origins.is_forwarded(name.as_str(), value.as_bytes()));
         let peer = if headers.contains_key("origin") { Peer::Page } else { Peer::Program };
         ConnectResponse::new(StatusCode::OK).write(&mut send).await.map_err(cut)?;
         let stream =
@@ -136,7 +132,8 @@ impl ListenerContext {
         let session = Session::new(connection, control, (send, recv));
         let counters = self.inner.counters.clone();
         let mut conn = conn(session, stream, local, remote, &self.settings, counters, peer);
-        conn.info.forwarded = is_forwarded;
+        // No request shows whether a proxy has passed it on.
+        conn.info.forwarded = true;
         Ok(conn)
     }
 

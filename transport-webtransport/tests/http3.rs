@@ -42,20 +42,16 @@ async fn requests_that_open_no_session_get_a_status() {
 }
 
 #[tokio::test]
-async fn a_forwarding_header_marks_the_conn() {
+async fn an_accepted_conn_may_be_forwarded() {
     let mut listener = listen("").await;
     let addr = listener.addr().clone();
     let client = RawClient::new();
-    for (header, is_forwarded) in [("cookie", false), ("x-forwarded-for", true)] {
-        let mut request = get(&addr, "/");
-        request.headers.insert(header, "192.0.2.7".parse().unwrap());
-        let connection = client.connect(&addr).await.unwrap();
-        let (response, _request) = WAIT.soon(client.request(&connection, &request)).await;
-        response.unwrap();
-        let (mut send, _recv) = connection.open_bi().await.unwrap();
-        send.write_all(HEADER).await.unwrap();
-        assert_eq!(WAIT.soon(listener.accept()).await.unwrap().info.forwarded, is_forwarded);
-    }
+    let connection = client.connect(&addr).await.unwrap();
+    let (response, _request) = WAIT.soon(client.request(&connection, &get(&addr, "/"))).await;
+    response.unwrap();
+    let (mut send, _recv) = connection.open_bi().await.unwrap();
+    send.write_all(HEADER).await.unwrap();
+    assert!(WAIT.soon(listener.accept()).await.unwrap().info.forwarded);
 }
 
 /// Sends these bytes as a request, and returns the beginning of the response.

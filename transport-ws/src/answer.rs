@@ -32,14 +32,6 @@ pub(crate) enum Refusal {
     OtherVersion,
 }
 
-/// A request that opens a conn.
-#[derive(Debug)]
-pub(crate) struct Upgrade {
-    pub(crate) response: Vec<u8>,
-    /// See [`Info::forwarded`](rumormill_transport_api::Info::forwarded).
-    pub(crate) is_forwarded: bool,
-}
-
 /// Returns the response that opens a conn.
 ///
 /// `local` is the address that the client has reached, and `page_scheme` the scheme of pages that this
@@ -49,7 +41,7 @@ pub(crate) fn answer(
     settings: &Settings,
     local: SocketAddr,
     page_scheme: &str,
-) -> Result<Upgrade, Refusal> {
+) -> Result<Vec<u8>, Refusal> {
     let opened = open(head, settings, local, page_scheme);
     opened.map_err(|refusal| match refusal {
         Refusal::NoSuchPath | Refusal::NoUpgrade | Refusal::OtherMethod
@@ -80,7 +72,7 @@ fn open(
     settings: &Settings,
     local: SocketAddr,
     page_scheme: &str,
-) -> Result<Upgrade, Refusal> {
+) -> Result<Vec<u8>, Refusal> {
     let mut request = match Request::try_parse(head) {
         Ok(Some((_, request))) => request,
         Ok(None) => return Err(Refusal::Malformed),
@@ -105,10 +97,7 @@ fn open(
     agree_on_subprotocol(&request, &mut response)?;
     let mut bytes = Vec::new();
     write_response(&mut bytes, &response).map_err(|_| Refusal::Malformed)?;
-    let mut headers = request.headers().iter();
-    let is_forwarded =
-        headers.any(|(name, value)| settings.origins.is_forwarded(name.as_str(), value.as_bytes()));
-    Ok(Upgrade { response: bytes, is_forwarded })
+    Ok(bytes)
 }
 
 /// Confirms our subprotocol if the client offers it. A client that offers none is accepted.
@@ -216,7 +205,7 @@ mod tests {
             [line].into_iter().chain(kept.copied()).chain(headers.iter().copied()).collect();
         let head = format!("{}\r\n\r\n", lines.join("\r\n"));
         let local = "127.0.0.1:7946".parse().unwrap();
-        let response = answer(head.as_bytes(), &Settings::default(), local, "http")?.response;
+        let response = answer(head.as_bytes(), &Settings::default(), local, "http")?;
         Ok(String::from_utf8(response).unwrap().to_ascii_lowercase())
     }
 

@@ -197,8 +197,7 @@ pub mod __fuzz {
     /// Returns the listener's response to a request, whether it opens a conn or not.
     pub fn answer(head: &[u8]) -> Vec<u8> {
         let local = SocketAddr::from(([127, 0, 0, 1], 80));
-        let response =
-            answer::answer(head, &Settings::default(), local, "http").map(|it| it.response);
+        let response = answer::answer(head, &Settings::default(), local, "http");
         response.unwrap_or_else(|refusal| refusal.response().into())
     }
 

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::{
     FACTORY, Settings, WsConn, WsReader, WsWriter,
-    answer::{Refusal, Upgrade, answer},
+    answer::{Refusal, answer},
     conn,
     frame::Role,
     head::{HeadError, is_request_start, read_head},
@@ -55,17 +55,18 @@ impl WsListener {
 
     fn start(&mut self, connected: Connected) -> Result<()> {
         let mut info = connected.info(FACTORY.scheme, self.rules.settings.caps())?;
+        // No request shows whether a proxy has passed it on.
+        info.forwarded = true;
         let rules = self.rules.clone();
         let mut stream = connected.stream;
         self.handshakes.start(connected.peer.ip(), async move {
             let mut buffer = BytesMut::new();
-            let upgrade =
+            let response =
                 receive_request(&mut stream, &mut buffer, &rules, connected.local, connected.peer)
                     .await?;
             Ok(async move {
-                let Some(upgrade) = upgrade else { return Ok(None) };
-                info.forwarded |= upgrade.is_forwarded;
-                let written = stream.write_all(&upgrade.response).await;
+                let Some(response) = response else { return Ok(None) };
+                let written = stream.write_all(&response).await;
                 written.map_err(|e| Error::io("accepting a WebSocket", e))?;
                 let conn = conn(stream.into_split(), info, Role::Server, &rules.settings, buffer);
                 Ok(Some(in_event_loop(conn, connected.event_loop)))
@@ -113,12 +114,12 @@ pub(crate) async fn receive_request<S: AsyncRead + AsyncWrite + Unpin>(
     rules: &Rules,
     local: SocketAddr,
     peer: SocketAddr,
-) -> Result<Option<Upgrade>> {
+) -> Result<Option<Vec<u8>>> {
     let refusal = match read_head(stream, buffer, is_request_start).await {
         Ok(len) => match answer(&buffer[..len], &rules.settings, local, rules.page_scheme) {
-            Ok(upgrade) => {
+            Ok(response) => {
                 buffer.advance(len);
-                return Ok(Some(upgrade));
+                return Ok(Some(response));
             }
             Err(refusal) => refusal,
         },

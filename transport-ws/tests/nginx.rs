@@ -26,8 +26,7 @@ fn nginx(directory: &Path, port: u16, upstream: &str, tls: &str) -> Option<Child
          http {{\naccess_log off;\n{temporary}\
          server {{\nlisten 127.0.0.1:{port}{ssl};\n{tls}\
          location /gossip {{\nproxy_pass http://{upstream}/;\nproxy_http_version 1.1;\n\
-         proxy_set_header Upgrade $http_upgrade;\nproxy_set_header Connection upgrade;\n\
-         proxy_set_header X-Forwarded-For $remote_addr;\n}}\n\
+         proxy_set_header Upgrade $http_upgrade;\nproxy_set_header Connection upgrade;\n}}\n\
          location /plain {{\nproxy_pass http://{upstream}/;\n}}\n\
          location /down {{\nreturn 502;\n}}\n}}\n}}\n"
     );

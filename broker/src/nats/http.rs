@@ -3,10 +3,7 @@
 use std::io;
 
 use httparse::{EMPTY_HEADER, Status};
-use rumormill_web_listener::{
-    Origins,
-    http::{MAX_HEAD_LEN, PLAIN_TEXT, lists, response_head},
-};
+use rumormill_web_listener::http::{MAX_HEAD_LEN, PLAIN_TEXT, lists, response_head};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{input::Input, stream::Stream};
@@ -86,11 +83,6 @@ impl Request {
     /// Returns whether a header lists a word.
     pub(super) fn lists(&self, name: &str, word: &str) -> bool {
         lists(self.headers(name), word)
-    }
-
-    /// Returns whether it has come for a client that may be anywhere.
-    pub(super) fn is_forwarded(&self, origins: &Origins) -> bool {
-        self.headers.iter().any(|(name, value)| origins.is_forwarded(name, value.as_bytes()))
     }
 
     /// Returns a parameter of the query as it was sent, unless it is empty.

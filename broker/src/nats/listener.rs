@@ -123,7 +123,7 @@ impl Listener {
         let protocol = context.settings.protocol;
         // Like refusals, requests are bounded by their number, and take no place of a client.
         let short_task = if protocol == Protocol::Monitor {
-            inner.spawn(monitor::serve(context, connected.stream))
+            inner.spawn(monitor::serve(context, connected))
         } else if let Ok(remote) = Addr::new(protocol.scheme(), &connected.peer.to_string())
             && let Some(guard) = inner.add_conn(&remote)
         {

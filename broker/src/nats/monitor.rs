@@ -5,10 +5,11 @@ mod connz;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_identity::Timestamp;
+use rumormill_tcp_socket::Connected;
 use rumormill_transport_api::HostPort;
 use rumormill_web_listener::http::is_loopback_host;
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 
 pub(super) use self::connz::Query;
 use super::{
@@ -16,13 +17,13 @@ use super::{
     handshake,
     http::{Request, Response},
     op::MAX_CONTROL_LINE,
-    session::Context,
+    session::{Context, is_on_loopback},
     settings::SCHEME,
 };
 
 /// Answers one request, and closes the conn.
-pub(super) async fn serve(context: Context, tcp: TcpStream) {
-    let is_loopback = tcp.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
+pub(super) async fn serve(context: Context, connected: Connected) {
+    let Connected { stream: tcp, local, peer, .. } = connected;
     let answer = async {
         let Some(mut stream) = handshake::secure(tcp, context.tls.as_ref()).await? else {
             return Ok(());
@@ -30,8 +31,7 @@ pub(super) async fn serve(context: Context, tcp: TcpStream) {
         match Request::read(&mut stream).await? {
             Ok(request) => {
                 // A page whose domain resolves to the loopback sends that domain as the host.
-                let is_local = is_loopback
-                    && !request.is_forwarded(&context.settings.origins)
+                let is_local = is_on_loopback(local, peer)
                     && request.headers("Host").all(|it| is_loopback_host(it) || !it.contains('.'));
                 let is_trusted = is_local || !stream.certificate.is_empty();
                 respond(&context, &request, is_trusted).send(&request.method, stream).await?;

@@ -3,7 +3,7 @@
 //! Malformed input gets the reply of nats-server, even if that is none. Clients compare the texts
 //! of errors, and most do not connect again after an unknown one.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use data_encoding::BASE64URL_NOPAD;
 use rumormill_tcp_socket::Connected;
@@ -26,7 +26,7 @@ use super::{
     input::Input,
     read_loop::ReadLoop,
     server::{Server, State},
-    settings::Settings,
+    settings::{Protocol, Settings},
     stream::{Stream, TlsAcceptor, WriteHalf},
     write_loop::WriteLoop,
 };
@@ -108,6 +108,11 @@ pub(super) async fn refuse(context: Context, connected: Connected) {
     }
 }
 
+/// Returns whether both ends of a conn are on the loopback.
+pub(super) fn is_on_loopback(local: SocketAddr, peer: SocketAddr) -> bool {
+    [local, peer].iter().all(|end| end.ip().to_canonical().is_loopback())
+}
+
 impl Session {
     /// Performs the handshake. Returns `None` if the client has left.
     async fn admit(&mut self, stream: TcpStream) -> Result<Option<Admitted>, ClientError> {
@@ -121,7 +126,7 @@ impl Session {
         let opened = timeout_at(deadline, open).await;
         let opened = opened.unwrap_or(Err(ClientError::AuthenticationTimeout));
         let Some(stream) = opened.inspect_err(|error| self.log(error))? else { return Ok(None) };
-        let Stream { reader, writer, proof, certificate, is_forwarded, is_readable } = stream;
+        let Stream { reader, writer, proof, certificate, is_readable } = stream;
         let mut input = Input::new(reader);
         // Without accounts, a person may take long to type the first operation.
         let (deadline, late) = if accounts.is_empty() {
@@ -131,7 +136,9 @@ impl Session {
         };
         let standing = if !accounts.is_empty() || !certificate.is_empty() {
             Standing::Authenticated
-        } else if !is_forwarded && self.info.peer.ip().to_canonical().is_loopback() {
+        } else if settings.protocol == Protocol::Tcp
+            && is_on_loopback(self.info.local, self.info.peer)
+        {
             Standing::Local
         } else {
             Standing::Remote

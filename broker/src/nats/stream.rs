@@ -25,8 +25,6 @@ pub(super) struct Stream {
     pub(super) proof: Option<PeerIdentity>,
     /// All names in that certificate.
     pub(super) certificate: Vec<CertificateName>,
-    /// Whether the request for a WebSocket has come for a client that may be anywhere.
-    pub(super) is_forwarded: bool,
     /// Whether it leaves this machine without TLS.
     pub(super) is_readable: bool,
 }
@@ -51,7 +49,6 @@ impl From<TcpStream> for Stream {
             writer: Box::pin(writer),
             proof: None,
             certificate: Vec::new(),
-            is_forwarded: false,
             is_readable,
         }
     }
@@ -103,7 +100,6 @@ mod tls {
                 writer: Box::pin(writer),
                 proof,
                 certificate,
-                is_forwarded: false,
                 is_readable: false,
             })
         }

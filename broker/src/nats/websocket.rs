@@ -54,8 +54,7 @@ pub(super) async fn accept(
     );
     stream.writer.write_all(response.as_bytes()).await?;
     let (reader, writer) = halves::split(stream.reader, stream.writer);
-    let is_forwarded = request.is_forwarded(&settings.origins);
-    Ok(Some(Stream { reader, writer, is_forwarded, ..stream }))
+    Ok(Some(Stream { reader, writer, ..stream }))
 }
 
 /// Returns the key of a request for a WebSocket (RFC 6455, section 4.2.1).

@@ -5,7 +5,8 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::{
-    AddrInfo, AnyReader, AnyWriter, Batch, HostPort, Info, NodeId, PeerIdentity, Reader, Writer,
+    Addr, AddrInfo, AnyReader, AnyWriter, Batch, HostPort, Info, NodeId, PeerIdentity, Reader,
+    Writer,
 };
 
 use super::{BrokerInner, trust::Standing};
@@ -76,14 +77,16 @@ pub(crate) async fn handshake(
 }
 
 fn standing(inner: &BrokerInner, info: &Info) -> Standing {
-    let is_on_loopback = || {
+    let is_loopback = |addr: &Addr| {
         // The registry may not have the transport of a conn that the program has accepted itself.
-        let described = inner.registry.describe_addr(&info.remote).ok();
-        let described = described.or_else(|| AddrInfo::from_host_port(&info.remote).ok());
-        described.is_some_and(|remote| {
-            matches!(remote.hosts(), [HostPort::Socket(it)] if it.ip().to_canonical().is_loopback())
+        let described = inner.registry.describe_addr(addr).ok();
+        let described = described.or_else(|| AddrInfo::from_host_port(addr).ok());
+        described.is_some_and(|end| {
+            matches!(end.hosts(), [HostPort::Socket(it)] if it.ip().to_canonical().is_loopback())
         })
     };
+    // The sidecar of a service mesh dials the host's network address from the loopback.
+    let is_on_loopback = || is_loopback(&info.remote) && is_loopback(&info.local);
     if matches!(info.proof, Some(PeerIdentity::Name(_))) {
         Standing::Authenticated
     } else if !info.forwarded && (info.caps.local_only || is_on_loopback()) {

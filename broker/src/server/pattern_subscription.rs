@@ -72,7 +72,7 @@ impl PatternSubscription {
     pub(crate) fn are_all_admitted(&self, access: &Access) -> bool {
         match access {
             Access::Anybody => true,
-            Access::Only(_) | Access::OnlyTrusted(_) => false,
+            Access::All(_) | Access::Only(_) => false,
             Access::Trusted => !self.had_untrusted.load(SeqCst),
         }
     }

@@ -21,7 +21,7 @@ use super::{
     trust::Trust,
 };
 use crate::{
-    Access, CutReason, Stats, TopicName,
+    CutReason, Stats, TopicName,
     topic::{Flow, Output, Topic},
     wire::{
         Block, BrokerFrame, ClientFrame, Deliver, EndReason, InProgress, LENGTH_PREFIX_LEN,
@@ -164,7 +164,8 @@ impl<'a> ReadLoop<'a> {
         // A group, or the topic for replies, follows the name.
         let Some(Ok(name)) = name.split(' ').next().map(str::parse) else { return false };
         self.inner.current_config().entries(&name).iter().any(|(entry, _)| {
-            *(if is_publish { &entry.publish } else { &entry.subscribe }) == Access::Trusted
+            let access = if is_publish { &entry.publish } else { &entry.subscribe };
+            access.depends_on_trust() && !self.conn.identity().is_in(access)
         })
     }
 
@@ -187,6 +188,9 @@ impl<'a> ReadLoop<'a> {
                 return Err(self.protocol_error(RefusedWhy::Unexpected, "the greeting is over"));
             }
             ClientFrame::Publish(publish) => self.publish(publish, frame.len()),
+            ClientFrame::Subscribe(_) if !self.trust.may_subscribe() => {
+                return Err(CloseReason::Cut(CutReason::Unproven));
+            }
             ClientFrame::Subscribe(subscribe) => self.subscribe(&subscribe),
             ClientFrame::Unsubscribe { topic } => self.unsubscribe(topic),
             ClientFrame::Seen { topic, through } if SubscriptionName::is_like(topic) => {

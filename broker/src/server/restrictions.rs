@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Access, Principal, Routing, TopicConfig, TopicName};
+use crate::{Access, Routing, TopicConfig, TopicName};
 
 type Entries = BTreeMap<TopicName, TopicConfig>;
 
@@ -84,10 +84,8 @@ pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
     // The list of one queue must not lead a stranger to the messages of another that has the default.
     by_default.retain(|(name, _)| !restricted.contains_key(*name));
     for (name, _) in by_default.into_iter().flat_map(|(_, queue)| targets(queue)) {
-        if let Some(topic) = restricted.get_mut(name)
-            && let Access::Only(listed) = &topic.subscribe
-        {
-            topic.subscribe = Access::OnlyTrusted(listed.clone());
+        if let Some(topic) = restricted.get_mut(name) {
+            topic.subscribe = intersection(&topic.subscribe, &Access::Trusted);
         }
     }
     restricted
@@ -96,20 +94,26 @@ pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
 /// Returns the access of the identities that both admit. A list names its clients, so the default does
 /// not narrow it.
 pub(super) fn both(one: &Access, other: &Access) -> Access {
-    let (Access::Only(ours), Access::Only(theirs)) = (one, other) else {
-        return if *one == Access::Anybody || is_list(other) { other.clone() } else { one.clone() };
+    if is_list(one) && is_list(other) {
+        intersection(one, other)
+    } else if *one == Access::Anybody || is_list(other) {
+        other.clone()
+    } else {
+        one.clone()
+    }
+}
+
+fn intersection(one: &Access, other: &Access) -> Access {
+    let mut each = match one {
+        Access::All(each) => each.clone(),
+        one => vec![one.clone()],
     };
-    let is_in_both = |ours: &&Principal| theirs.iter().any(|theirs| is_same(ours, theirs));
-    Access::Only(ours.iter().filter(is_in_both).cloned().collect())
+    if !each.contains(other) {
+        each.push(other.clone());
+    }
+    Access::All(each)
 }
 
 fn is_list(access: &Access) -> bool {
-    matches!(access, Access::Only(_) | Access::OnlyTrusted(_))
-}
-
-fn is_same(one: &Principal, other: &Principal) -> bool {
-    match (one, other) {
-        (Principal::Name(one), Principal::Name(other)) => one.eq_ignore_ascii_case(other),
-        _ => one == other,
-    }
+    matches!(access, Access::All(_) | Access::Only(_))
 }

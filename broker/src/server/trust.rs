@@ -2,6 +2,8 @@
 //!
 //! A conn that loses this trust is cut, which returns its unacked messages. So publishing reads only a flag.
 //! The conn of a member that has merely failed keeps it: if that conn still works, the member is coming back.
+//! So does a conn without subscriptions of a member that has left. Its node may only restart, and a cut would
+//! lose what the client is publishing. Removing a member cuts all its conns.
 
 use std::{
     collections::BTreeSet,
@@ -26,6 +28,8 @@ pub struct ClusterMembers {
     pub live: BTreeSet<NodeId>,
     /// Those that have failed, and may come back.
     pub failed: BTreeSet<NodeId>,
+    /// Those that have left, and may start again.
+    pub left: BTreeSet<NodeId>,
     /// Whether the host has not joined yet, so that any node may be a member.
     pub is_joining: bool,
 }
@@ -74,13 +78,7 @@ impl Identity {
     }
 
     pub(crate) fn is_in(&self, access: &Access) -> bool {
-        match access {
-            Access::OnlyTrusted(listed) => {
-                self.is_trusted() && listed.iter().any(|it| it.is_proven_by(&self.proofs))
-            }
-            Access::Trusted => self.is_trusted(),
-            access => access.admits(&self.proofs),
-        }
+        access.admits_client(&self.proofs, self.is_trusted())
     }
 
     fn has_key_in(&self, keys: &BTreeSet<NodeId>) -> bool {
@@ -154,16 +152,28 @@ impl Trust {
         }
     }
 
+    /// Returns false if the conn has to be cut before it subscribes.
+    pub(crate) fn may_subscribe(&mut self) -> bool {
+        self.review(true)
+    }
+
     /// Returns false if the conn has to be cut.
     fn update(&mut self) -> bool {
+        self.review(self.conn.subscriptions() > 0)
+    }
+
+    fn review(&mut self, subscribes: bool) -> bool {
         let identity = self.conn.identity();
         let keys = self.keys.borrow_and_update();
-        let live = keys.members.as_ref().map(|members| &members.live);
-        let failed = keys.members.as_ref().map(|members| &members.failed);
-        let failed = failed.filter(|_| identity.is_trusted());
+        let is_member = |members: &ClusterMembers| {
+            let stays = identity.has_key_in(&members.failed)
+                || identity.has_key_in(&members.left) && !subscribes;
+            identity.has_key_in(&members.live) || identity.is_trusted() && stays
+        };
         let is_trusted = self.standing == Standing::Authenticated
             || self.standing == Standing::Local && keys.accounts.is_none()
-            || keys.accounts.iter().chain(live).chain(failed).any(|keys| identity.has_key_in(keys));
+            || keys.accounts.as_ref().is_some_and(|accounts| identity.has_key_in(accounts))
+            || keys.members.as_ref().is_some_and(is_member);
         drop(keys);
         if is_trusted == identity.is_trusted() {
             return true;
@@ -175,11 +185,11 @@ impl Trust {
         is_kept
     }
 
-    /// Returns whether any topic depends on trust. None of an open broker does.
+    /// Returns whether any topic depends on trust.
     fn is_needed(&self) -> bool {
         let config = self.inner.current_config();
         let mut topics = config.get().topics.values().chain(config.removed.values());
-        topics.any(|topic| topic.publish == Access::Trusted || topic.subscribe == Access::Trusted)
+        topics.any(|topic| topic.publish.depends_on_trust() || topic.subscribe.depends_on_trust())
     }
 }
 

@@ -45,9 +45,8 @@ reasons! {
     /// The broker's memory for messages is full.
     Memory = 4, "the broker's memory for messages is full";
     /// The client has no access to the topic.
-    NotAllowed = 5, "the client has not proven an identity that has access to the topic; if the \
-        topic lists clients in publish and subscribe, add its key; otherwise give it an account or a \
-        certificate, write \"anybody\" there, or open the broker (broker --open, or broker.open of a node)";
+    NotAllowed = 5, "the client has no access; set the topic's publish or subscribe to \
+        [\"trusted\", \"ITS KEY\"] or [\"anybody\"], or use broker --open";
     /// The conn is not subscribed to the topic.
     NotSubscribed = 6, "the conn is not subscribed to this topic";
     /// The client has published more than its credit.

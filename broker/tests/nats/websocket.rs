@@ -1,7 +1,7 @@
 //! NATS over WebSocket, with a client of another library.
 
 use futures_util::{SinkExt, StreamExt};
-use rumormill_broker::{CutReason, Limits};
+use rumormill_broker::{Access, CutReason, Limits, TopicConfig};
 use rumormill_testkit::{soon, until};
 use rumormill_transport_api::Addr;
 use tokio::net::TcpStream;
@@ -10,7 +10,7 @@ use tokio_tungstenite::{
     tungstenite::{Error, Message, client::IntoClientRequest},
 };
 
-use super::raw_client::{CONNECT, RawClient, any_topic, http, listen, publish, start};
+use super::raw_client::{CONNECT, RawClient, any_topic, config, http, listen, publish, start};
 
 type Socket = WebSocketStream<TcpStream>;
 
@@ -39,7 +39,12 @@ async fn exchange(socket: &mut Socket, ops: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_over_websocket_and_tcp_get_each_others_messages() {
-    let (test, addr) = start(any_topic(Limits::default()), "").await;
+    let public = TopicConfig {
+        publish: Access::Anybody,
+        subscribe: Access::Anybody,
+        ..TopicConfig::default()
+    };
+    let (test, addr) = start(config([(">", public)]), "").await;
     test.broker.set_connect_urls(std::slice::from_ref(&addr));
     let mut socket = open(&listen(&test, "nats+ws", "").await, None).await.expect("an upgrade");
     // Operations may end anywhere in a message, and may be text.

@@ -1,8 +1,10 @@
 //! The client with which commands connect to a broker.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{mem, slice, sync::Arc, time::Duration};
 
-use rumormill_broker::{Client, ClientConfig, ClientEvent, DisconnectReason, Limits};
+use rumormill_broker::{
+    Client, ClientConfig, ClientEvent, DisconnectReason, Limits, wire::RefusedWhy,
+};
 use rumormill_primitives::task::boxed;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Context, NodeId, with_causes};
@@ -143,6 +145,7 @@ impl Drop for EventPrinter {
 async fn print_events(mut events: Receiver<ClientEvent>) {
     // Why there is no conn; printed once, and not at each attempt.
     let mut last_failure = String::new();
+    let mut has_printed_denial = false;
     loop {
         match events.recv().await {
             Ok(ClientEvent::Failed { why }) => {
@@ -151,6 +154,12 @@ async fn print_events(mut events: Receiver<ClientEvent>) {
                     output::note(format_args!("{failure}; trying again"));
                 }
                 last_failure = failure;
+            }
+            // Each further message is refused, too, and the summary counts them.
+            Ok(event @ ClientEvent::Refused { why: RefusedWhy::NotAllowed, messages: 1.., .. }) => {
+                if !mem::replace(&mut has_printed_denial, true) {
+                    print_event(&event);
+                }
             }
             Ok(event) => print_event(&event),
             Err(RecvError::Lagged(_)) => (),
@@ -173,8 +182,9 @@ fn print_event(event: &ClientEvent) {
         ClientEvent::Failed { .. } | ClientEvent::Refused { messages: 0, .. } => (),
         ClientEvent::Refused { why, topic, messages, text } => {
             let topic = topic.as_ref().map_or_else(String::new, |topic| format!("{topic}: "));
-            // Mostly the text repeats the reason.
-            let text = if text.is_empty() || **text == why.to_string() {
+            // Mostly the text repeats the reason. Brokers of 0.13 have other words for a lack of access.
+            let is_repeated = **text == why.to_string() || *why == RefusedWhy::NotAllowed;
+            let text = if text.is_empty() || is_repeated {
                 String::new()
             } else {
                 format!(" ({})", text.escape_debug())

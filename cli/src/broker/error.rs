@@ -25,10 +25,7 @@ pub(crate) enum Error {
     )]
     NatsAddress { addr: Addr },
     /// A topic does not admit the command.
-    #[error(
-        "cannot subscribe to {topic}: {refusal}. Topics are subscribed with the key in --identity, or \
-         with that of the node at --admin"
-    )]
+    #[error("cannot subscribe to {topic} with the key of --identity or --admin: {refusal}")]
     NoAccess { topic: TopicName, refusal: SubscribeError },
     /// No live member of a node's cluster announces a broker that this program can dial.
     #[cfg(feature = "admin")]

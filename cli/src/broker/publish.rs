@@ -14,6 +14,7 @@ use std::{
 
 use rumormill_broker::{
     Client, ClientConfig, ClientReport, PublishAckFuture, PublishError, Publisher, TopicName,
+    wire::RefusedWhy,
 };
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, timeout};
 
@@ -221,7 +222,10 @@ impl PublishLoop {
     async fn run(&mut self, message: Option<Vec<u8>>, count: Option<u64>) -> Result<()> {
         if let Some(message) = message {
             for _ in 0..count.unwrap_or(1) {
-                self.publish(&message).await?;
+                match self.publish(&message).await {
+                    Err(DENIED) => break,
+                    published => published?,
+                }
             }
             return Ok(());
         }
@@ -237,6 +241,7 @@ impl PublishLoop {
                     )
                 }
                 Some(Line::Whole(message)) => match self.publish(message).await {
+                    Err(DENIED) => break,
                     Err(error @ PublishError::TooLarge { .. }) => error.to_string(),
                     published => {
                         published?;
@@ -350,6 +355,8 @@ fn print_summary(client: &Client, report: ClientReport, publish_loop: &PublishLo
     }
 }
 
+/// The error for further messages once the broker has denied one. That one is printed and counted already.
+const DENIED: PublishError = PublishError::Refused(RefusedWhy::NotAllowed);
 /// How long a full topic may hold up a message, before it counts as perhaps lost.
 const MAX_BLOCKED_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long the command waits at its end for a further receipt, without `--deadline`.

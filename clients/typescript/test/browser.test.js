@@ -12,7 +12,7 @@ const skip = noBroker || noBrowser;
 async function start(t, options = {}) {
   const origin = await servePages(t);
   const listen = [`ws://127.0.0.1:0?origins=${origin}`, "tcp://127.0.0.1:0"];
-  const broker = await Broker.start(t, { ...options, listen });
+  const broker = await Broker.start(t, { ...options, listen, args: ["--open"] });
   const proxy = await TcpProxy.start(t, broker.address("ws"));
   const alice = await connect(broker.address(), { maxBackoff: 200 });
   t.after(() => alice.close({ timeout: 0 }));

@@ -33,7 +33,7 @@ async function publishThroughCuts(publisher, topic, proxies) {
 }
 
 async function start(t) {
-  const broker = await Broker.start(t, { listen: ["ws://127.0.0.1:0"] });
+  const broker = await Broker.start(t, { listen: ["ws://127.0.0.1:0"], args: ["--open"] });
   const proxies = [await TcpProxy.start(t, broker.address("ws")), await TcpProxy.start(t, broker.address("ws"))];
   const clients = await Promise.all(proxies.map(({ address }) => connect(address, { maxBackoff: 20 })));
   t.after(() => Promise.all(clients.map((client) => client.close({ timeout: 0 }))));

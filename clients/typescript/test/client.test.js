@@ -13,7 +13,7 @@ for (const listen of ["tcp://127.0.0.1:0", "unix://FOLDER/broker.sock", "ws://12
   const scheme = listen.split(":")[0];
 
   test(`messages arrive as they were published, over ${scheme}`, { skip: noBroker }, async (t) => {
-    const broker = await Broker.start(t, { listen: [listen] });
+    const broker = await Broker.start(t, { listen: [listen], args: listen.startsWith("ws:") ? ["--open"] : [] });
     const alice = await client(t, broker.address(scheme));
     const subscription = alice.subscribe("t");
     await subscription.ready;

@@ -15,7 +15,9 @@ const programs = [...readme.matchAll(/^```js\n(.*?)^```$/gms)].map(([, code]) =>
 
 test("the programs of the README print what they say", { skip: noBroker }, async (t) => {
   assert.notEqual(programs.length, 0);
-  const broker = await Broker.start(t, { listen: ["ws://127.0.0.1:0"], topics: ["events", ">"] });
+  const commands = [...readme.matchAll(/^rumormill broker (.*?) --listen /gm)].map(([, args]) => args);
+  assert.equal(new Set(commands).size, 1, "the commands differ only in their addresses");
+  const broker = await Broker.start(t, { listen: ["ws://127.0.0.1:0"], topics: [], args: commands[0].split(" ") });
   for (const program of programs) {
     const expected = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)/g)].map(([, line]) => `${line}\n`);
     const code = program.replace("ws://127.0.0.1:4323", broker.address("ws"));

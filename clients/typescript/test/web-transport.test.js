@@ -15,7 +15,7 @@ const skip = noBroker || noBrowser;
 async function start(t, addressesOf, options = {}) {
   const origin = await servePages(t);
   const listen = ["ws", "wt"].map((scheme) => `${scheme}://127.0.0.1:0?origins=${origin}`);
-  const broker = await Broker.start(t, { ...options, listen: [...listen, "tcp://127.0.0.1:0"] });
+  const broker = await Broker.start(t, { ...options, listen: [...listen, "tcp://127.0.0.1:0"], args: ["--open"] });
   const page = await openPage(t, origin);
   await page.exposeFunction("addresses", () => addressesOf(broker));
   await page.evaluate(async () => {

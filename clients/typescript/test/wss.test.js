@@ -16,7 +16,10 @@ async function start(t, origin) {
   const names = ["-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"];
   const kind = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"];
   await run("openssl", ["req", "-x509", ...kind, "-nodes", "-keyout", key, "-out", cert, "-days", "2", ...names]);
-  const broker = await Broker.start(t, { listen: [`wss://127.0.0.1:0?cert=${cert}&key=${key}&origins=${origin}`] });
+  const broker = await Broker.start(t, {
+    listen: [`wss://127.0.0.1:0?cert=${cert}&key=${key}&origins=${origin}`],
+    args: ["--open"],
+  });
   return { address: broker.address("wss"), cert };
 }
 

@@ -63,33 +63,6 @@ impl<K: ConfigKind> Checks<'_, K> {
             self.check_groups(index, topic);
         }
         self.check_dead_letters(&topics);
-        self.check_open(&topics);
-    }
-
-    /// Warns of the first list that spells out "trusted" in an open broker, since it restricts nothing there.
-    fn check_open(&mut self, topics: &[Draft]) {
-        if !self.draft.hosted().broker.open {
-            return;
-        }
-        let lists = topics.iter().enumerate().flat_map(|(index, Draft { topic, .. })| {
-            [(path(index, "publish"), &topic.publish), (path(index, "subscribe"), &topic.subscribe)]
-        });
-        let mut trusted = lists.filter(|(_, access)| **access == Access::Trusted);
-        let Some((key, _)) = trusted.find(|(key, _)| self.locations.contains_key(key)) else {
-            return;
-        };
-        let location = self.location_of(&key);
-        let problem = "but the broker is open, so that admits all clients; list those that it should admit, \
-                       or leave it out";
-        // `config print` writes this default, and its output has to pass a check.
-        let fault = Fault::Capped { problem: problem.into() };
-        self.diagnostics.report(
-            Severity::Warning,
-            &location,
-            key,
-            Some("\"trusted\"".into()),
-            fault,
-        );
     }
 
     fn check_names(&mut self, topics: &[Draft]) {

@@ -182,7 +182,7 @@ class Rumormill(Server):
         command += ["--nats", f"127.0.0.1:{self.port}{'?' if options else ''}{'&'.join(options)}"]
         command += ["--listen", "nats+http://127.0.0.1:0"]
         if self.is_websocket:
-            command += ["--listen", f"nats+ws://127.0.0.1:0?{'&'.join(['origins=*', *options])}"]
+            command += ["--open", "--listen", f"nats+ws://127.0.0.1:0?{'&'.join(['origins=*', *options])}"]
         if self.setup == "few-subscriptions":
             command += ["--set", f"server.max_subscriptions={MAX_SUBSCRIPTIONS}"]
         if self.setup in ("certificate-users", "anonymous"):

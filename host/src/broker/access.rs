@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rumormill_broker::{Access, Broker, TopicConfig, TopicName};
+use rumormill_broker::{Access, Broker, Principal, TopicConfig, TopicName};
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, NodeId, excerpt};
@@ -12,10 +12,18 @@ use crate::config::{self, is_in_network};
 
 /// Returns the settings with which a broker runs. An open one admits all clients where a topic has no list.
 pub(super) fn opened(mut settings: config::Broker) -> config::Broker {
-    let topics = settings.config.topics.values_mut();
-    let all = topics.flat_map(|it| [&mut it.publish, &mut it.subscribe]);
-    for access in all.filter(|access| settings.open && **access == Access::Trusted) {
-        *access = Access::Anybody;
+    let only_trusted = Access::Only(vec![Principal::Trusted]);
+    for topic in settings.config.topics.values_mut() {
+        let has_groups = !topic.groups.is_empty();
+        for access in [&mut topic.publish, &mut topic.subscribe] {
+            if settings.open && *access == Access::Trusted {
+                *access = Access::Anybody;
+            } else if !settings.open && !has_groups && *access == only_trusted {
+                // Version 0.13 printed the default like this. As a list, it would lift the restrictions
+                // that a dead-letter topic has from its queues.
+                *access = Access::Trusted;
+            }
+        }
     }
     settings
 }
@@ -64,11 +72,11 @@ impl AccessLog {
             return;
         }
         let topics = broker.config().topics;
-        let with = |access: Access| -> BTreeSet<TopicName> {
-            let has = |topic: &TopicConfig| topic.publish == access || topic.subscribe == access;
+        let with = |is_it: fn(&Access) -> bool| -> BTreeSet<TopicName> {
+            let has = |topic: &TopicConfig| is_it(&topic.publish) || is_it(&topic.subscribe);
             topics.iter().filter(|(_, topic)| has(topic)).map(|(name, _)| name.clone()).collect()
         };
-        let open = with(Access::Anybody);
+        let open = with(|access| *access == Access::Anybody);
         let last = self.last.lock().replace(Admitted::Topics(open.clone()));
         let opened = match &last {
             Some(Admitted::Topics(before)) => open.difference(before).next(),
@@ -82,7 +90,7 @@ impl AccessLog {
                 "a topic is open to all machines that reach the broker; to close it, remove \"anybody\" \
                  from its publish and subscribe"
             );
-        } else if last.is_none() && !with(Access::Trusted).is_empty() {
+        } else if last.is_none() && !with(Access::depends_on_trust).is_empty() {
             warn!(
                 %addr,
                 "of other machines, the broker admits only {members}holders of an account or a certificate, \

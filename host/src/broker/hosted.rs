@@ -73,8 +73,8 @@ impl HostedBroker {
         if let Some(host) = setup.host {
             broker.set_members(ClusterMembers {
                 live: [host].into(),
-                failed: [].into(),
                 is_joining: true,
+                ..ClusterMembers::default()
             });
         }
         // Before the listeners, so that the first clients find the subscribers of the hub.

@@ -89,9 +89,10 @@ impl Membership for NodeMembership {
         let member = Some(node.id());
         let mut brokers = node.dialable_brokers();
         let resolving = node.resolve_brokers();
+        let rank = node.broker_rank();
         Box::pin(async move {
             brokers.extend(resolving.await);
-            brokers.sort_by_key(|(node, _)| *node);
+            brokers.sort_by_cached_key(|(node, _)| rank(*node));
             ClusterBrokers { member, brokers }
         })
     }

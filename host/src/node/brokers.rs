@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use rumormill_broker::ClusterMembers;
 use rumormill_endpoint::DialPolicy;
-use rumormill_gossip::MemberStatus;
+use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_primitives::task::boxed;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Caps, HostPort, NodeId};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::debug;
 
-use super::Node;
+use super::{Node, older_broker::warn_of_older_broker};
 use crate::config::NatsListener;
 
 impl Node {
@@ -20,8 +20,20 @@ impl Node {
         let mut brokers = self.0.core.gossip.brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
         brokers.extend(self.0.core.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
-        brokers.sort_by_key(|(node, _)| *node);
+        let rank = self.broker_rank();
+        brokers.sort_by_cached_key(|(node, _)| rank(*node));
         brokers
+    }
+
+    /// Returns the key by which all members order the brokers: the start of their nodes. The clients of a
+    /// broker that restarts move to the next one and stay there, so later clients have to go there, too.
+    pub(super) fn broker_rank(&self) -> impl Fn(NodeId) -> (u64, NodeId) + use<> {
+        let (own, others) = self.0.core.gossip.watch_records();
+        move |node| {
+            let start = |member: &MemberInfo| (member.node == node).then_some(member.version.epoch);
+            let of_own = start(&own.borrow());
+            (of_own.or_else(|| others.borrow().iter().find_map(start)).unwrap_or(u64::MAX), node)
+        }
     }
 
     /// Returns the brokers of other members that may be dialled only at the allowed addresses of a name.
@@ -91,15 +103,16 @@ impl Node {
                 let ready = became_ready.notified();
                 let mut members = ClusterMembers {
                     live: [id].into(),
-                    failed: [].into(),
                     is_joining: !*is_ready.borrow(),
+                    ..ClusterMembers::default()
                 };
                 for member in others.borrow_and_update().iter() {
-                    match member.standing {
-                        status if status.is_live() => _ = members.live.insert(member.node),
-                        MemberStatus::Failed => _ = members.failed.insert(member.node),
-                        _ => (),
-                    }
+                    let set = match member.standing {
+                        MemberStatus::Alive | MemberStatus::Suspected => &mut members.live,
+                        MemberStatus::Failed => &mut members.failed,
+                        MemberStatus::Left => &mut members.left,
+                    };
+                    set.insert(member.node);
                 }
                 broker.set_members(members);
                 tokio::select! {
@@ -110,6 +123,7 @@ impl Node {
             }
         };
         self.0.core.spawn(boxed(follow));
+        self.0.core.spawn(boxed(warn_of_older_broker(self.downgrade())));
         #[cfg(feature = "nats")]
         self.0.core.spawn(boxed(self.follow_brokers()));
     }

@@ -9,6 +9,7 @@ use rumormill::{
     identity::SecretKey,
     testing::Cluster,
 };
+use rumormill_testkit::Warnings;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -144,4 +145,90 @@ async fn a_subscription_outlasts_a_restart_of_the_host() {
     let own = start_host(&mut cluster, &folder).await.connect_broker().await.unwrap();
     assert!(may_publish(&own, "jobs").await);
     assert_eq!(next_job(&mut jobs).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_keeps_its_conn_while_its_node_restarts() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), Cluster::new(6));
+    let host = start_host(&mut cluster, &folder).await;
+    let key = SecretKey::generate();
+    cluster.start_with("app", |builder| builder.identity(key.clone())).await.unwrap();
+    cluster.converged().await;
+    let publisher = connect_with(&cluster, &key).await;
+    let consumer = connect_with(&cluster, &key).await;
+    assert!(may_publish(&publisher, "jobs").await && may_publish(&consumer, "jobs").await);
+    cluster.leave("app").await;
+    wait_for_status(&host, MemberStatus::Left).await;
+    assert!(may_publish(&publisher, "jobs").await);
+    assert!(!may_publish(&connect_with(&cluster, &key).await, "jobs").await);
+    assert!(consumer.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.is_err());
+
+    cluster.start_with("app", |builder| builder.identity(key.clone())).await.unwrap();
+    cluster.converged().await;
+    assert!(may_publish(&publisher, "jobs").await);
+    assert_eq!(publisher.stats().reconnects, 0);
+
+    cluster.leave("app").await;
+    wait_for_status(&host, MemberStatus::Left).await;
+    host.gossip().forget(key.node()).await.unwrap();
+    sleep_until(Instant::now() + Duration::from_secs(10)).await;
+    assert!(!may_publish(&publisher, "jobs").await);
+}
+
+/// Starts a member with a broker, a second after the last start.
+async fn start_broker(cluster: &mut Cluster, name: &str) -> Node {
+    sleep_until(Instant::now() + Duration::from_secs(1)).await;
+    let listen = format!("mem://{name}:2");
+    let started = cluster.start_with(name, |builder| {
+        builder.set("broker.listen", listen).set("topics", "jobs:queue")
+    });
+    started.await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_clients_meet_the_running_ones_after_each_restart_of_a_broker() {
+    let warnings = Warnings::capture();
+    let mut cluster = Cluster::new(7);
+    let app = cluster.start("app").await.unwrap();
+    start_broker(&mut cluster, "a").await;
+    start_broker(&mut cluster, "b").await;
+    cluster.converged().await;
+    let worker = app.connect_broker().await.unwrap();
+    let mut jobs = worker.subscribe_to("jobs").ack_policy(AckPolicy::Auto).await.unwrap();
+    for (restarted, other) in [("a", "b"), ("b", "a"), ("a", "b")] {
+        cluster.leave(restarted).await;
+        start_broker(&mut cluster, restarted).await;
+        cluster.converged().await;
+        let expected = [other, restarted].map(|name| cluster.node(name).id());
+        for name in ["app", "a", "b"] {
+            let order: Vec<_> = cluster.node(name).brokers().iter().map(|(id, _)| *id).collect();
+            assert_eq!(order, expected, "at {name}");
+        }
+        assert!(may_publish(&app.connect_broker().await.unwrap(), "jobs").await);
+        assert_eq!(next_job(&mut jobs).await, 0);
+        assert!(timeout(Duration::from_secs(20), jobs.next()).await.is_err());
+    }
+    assert_eq!(warnings.find(&["older broker"]), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_warns_while_it_has_clients_or_jobs_and_an_older_one_is_alive() {
+    let warnings = Warnings::capture();
+    let mut cluster = Cluster::new(8);
+    let older = start_broker(&mut cluster, "older").await.id().to_string();
+    start_broker(&mut cluster, "host").await;
+    cluster.converged().await;
+    let warned_within_minutes = async || {
+        warnings.take();
+        sleep_until(Instant::now() + Duration::from_mins(5)).await;
+        warnings.find(&["older broker", &older]).concat()
+    };
+    assert_eq!(warned_within_minutes().await, "");
+    let client = connect_with(&cluster, &SecretKey::generate()).await;
+    assert!(warned_within_minutes().await.contains("clients=1 jobs=0"));
+    assert!(may_publish(&client, "jobs").await);
+    let _ = client.close(TEST_TIMEOUT).await;
+    assert!(warned_within_minutes().await.contains("clients=0 jobs=1"));
+    cluster.leave("older").await;
+    assert_eq!(warned_within_minutes().await, "");
 }

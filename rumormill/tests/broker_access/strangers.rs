@@ -2,33 +2,30 @@
 
 use rumormill::{
     Addr,
-    broker::{Access, Broker, Principal, TopicConfig},
+    broker::{Access, Broker, Client, ClientConfig, Principal, Routing, TopicConfig},
     identity::SecretKey,
 };
-use rumormill_testkit::soon;
+use rumormill_testkit::{in_namespaces, soon};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
 };
 
 use super::{
     connect, is_admitted, listen, may_publish, may_subscribe, nats_subscribe, next_payload, start,
 };
 
-/// Starts a proxy that sends `prefix` first, or puts `header` into the request. Returns its address.
-async fn proxy(to: &Addr, prefix: &'static str, header: &'static str) -> Addr {
+/// Starts a proxy that dials from the loopback, and sends `prefix` first. Returns its address.
+async fn proxy(to: &Addr, prefix: &'static str) -> Addr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = format!("{}://{}", to.scheme(), listener.local_addr().unwrap());
-    let to = to.rest().to_owned();
+    let to = to.rest().parse().unwrap();
     tokio::spawn(async move {
         let (mut client, _) = listener.accept().await.unwrap();
-        let mut first = prefix.as_bytes().to_vec();
-        while !header.is_empty() && !first.ends_with(b"HTTP/1.1\r\n") {
-            first.push(client.read_u8().await.unwrap());
-        }
-        first.extend(header.as_bytes());
-        let mut server = TcpStream::connect(to).await.unwrap();
-        server.write_all(&first).await.unwrap();
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let mut server = socket.connect(to).await.unwrap();
+        server.write_all(prefix.as_bytes()).await.unwrap();
         copy_bidirectional(&mut client, &mut server).await
     });
     addr.parse().unwrap()
@@ -37,7 +34,7 @@ async fn proxy(to: &Addr, prefix: &'static str, header: &'static str) -> Addr {
 /// Returns an address for one client that seems to be on another machine.
 async fn remote(broker: &Broker) -> Addr {
     let addr = listen(broker, "tcp://127.0.0.1:0?proxy_protocol=127.0.0.1").await;
-    proxy(&addr, "PROXY TCP4 192.0.2.7 127.0.0.1 1 1\r\n", "").await
+    proxy(&addr, "PROXY TCP4 192.0.2.7 127.0.0.1 1 1\r\n").await
 }
 
 fn open() -> TopicConfig {
@@ -115,29 +112,86 @@ async fn a_stranger_in_the_group_of_a_local_client_gets_only_open_topics() {
 }
 
 #[tokio::test]
-async fn a_client_behind_a_proxy_or_on_a_foreign_page_is_not_local() {
-    let broker = start([("events", TopicConfig::default())]);
-    for (origins, header, is_local) in [
-        ("", "Cookie: a=b\r\n", true),
-        ("", "Forwarded: for=192.0.2.7\r\n", false),
-        ("", "x-forwarded-for: 127.0.0.1\r\n", false),
-        ("", "X-Real-IP: 192.0.2.7\r\n", false),
-        ("?origins=https://a.example", "Origin: https://a.example\r\n", true),
-        ("?origins=*", "Origin: http://localhost:3000\r\n", true),
-        ("?origins=*", "Origin: https://a.example\r\n", false),
+async fn a_list_admits_the_trusted_clients_beside_its_keys() {
+    let key = SecretKey::generate();
+    let listing = |clients: &[Principal]| TopicConfig {
+        subscribe: Access::Only(clients.into()),
+        ..TopicConfig::default()
+    };
+    let listed = Principal::Node(key.node());
+    let dead_letter = Some("failed".parse().unwrap());
+    let jobs =
+        TopicConfig { routing: Routing::Queue, dead_letter, ..listing(&[Principal::Trusted]) };
+    let broker = start([
+        ("both.>", listing(&[Principal::Trusted, listed.clone()])),
+        ("*.key", listing(&[listed])),
+        ("*.trusted", listing(&[Principal::Trusted])),
+        ("trusted.>", listing(&[Principal::Trusted])),
+        ("jobs", jobs),
+        ("failed", open()),
+    ]);
+    let local = listen(&broker, "tcp://127.0.0.1:0").await;
+    let clients = [
+        connect(&local, None).await,
+        connect(&local, Some(&key)).await,
+        connect(&remote(&broker).await, Some(&key)).await,
+        connect(&remote(&broker).await, Some(&SecretKey::generate())).await,
+    ];
+    for (topic, expected) in [
+        ("both.a", [true, true, true, false]),
+        ("both.key", [false, true, true, false]),
+        ("both.trusted", [true, true, false, false]),
+        ("trusted.key", [false, true, false, false]),
+        ("failed", [true, true, false, false]),
     ] {
-        let ws = listen(&broker, &format!("ws://127.0.0.1:0{origins}")).await;
-        let client = connect(&proxy(&ws, "", header).await, None).await;
-        assert_eq!(may_subscribe(&client, "events").await, is_local, "{header}");
-        let nats = listen(&broker, &format!("nats+ws://127.0.0.1:0{origins}")).await;
-        let replies = nats_subscribe(&nats, Some(header), "").await;
-        assert_eq!((is_admitted(&replies), replies.contains("--open")), (is_local, !is_local));
+        for (index, client) in clients.iter().enumerate() {
+            assert_eq!(may_subscribe(client, topic).await, expected[index], "{topic} {index}");
+        }
     }
+}
+
+#[test]
+fn a_client_is_local_only_if_it_has_dialled_the_loopback() {
+    in_namespaces("ip link set lo up\nip addr add 10.0.0.1/32 dev lo", || {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let broker = start([("events", TopicConfig::default())]);
+            let tcp = listen(&broker, "tcp://0.0.0.0:0").await;
+            let nats = listen(&broker, "nats://0.0.0.0:0").await;
+            let monitor = listen(&broker, "nats+http://0.0.0.0:0").await;
+            for (host, is_local) in [("127.0.0.1", true), ("10.0.0.1", false)] {
+                let sidecar = async |to: &Addr| {
+                    proxy(&to.to_string().replace("0.0.0.0", host).parse().unwrap(), "").await
+                };
+                let client = connect(&sidecar(&tcp).await, None).await;
+                assert_eq!(may_subscribe(&client, "events").await, is_local, "{host}");
+                let replies = nats_subscribe(&sidecar(&nats).await, None, "").await;
+                assert_eq!(is_admitted(&replies), is_local, "{host}");
+                let status = status_of(&sidecar(&monitor).await, "/connz", "Host: localhost").await;
+                assert_eq!(status == "200", is_local, "{host}");
+            }
+        });
+    });
+}
+
+#[tokio::test]
+async fn no_client_of_a_listener_for_browsers_or_of_a_listed_proxy_is_local() {
+    let broker = start([("events", TopicConfig::default()), ("public", open())]);
+    for scheme in ["ws", "wss", "wt"] {
+        let addr = listen(&broker, &format!("{scheme}://127.0.0.1:0")).await;
+        let credentials = SecretKey::generate().credentials().into();
+        let registry = rumormill::registry().unwrap().with_credentials(credentials);
+        let client = Client::connect(registry.into(), [addr], ClientConfig::default());
+        let client = soon(client).await.unwrap();
+        assert!(!may_subscribe(&client, "events").await, "{scheme}");
+        assert!(may_subscribe(&client, "public").await, "{scheme}");
+    }
+    let nats = listen(&broker, "nats+ws://127.0.0.1:0").await;
+    let replies = nats_subscribe(&nats, Some(""), "").await;
+    assert!(!is_admitted(&replies) && replies.contains("--open"), "{replies}");
     for prefix in ["PROXY TCP4 127.0.0.1 127.0.0.1 1 1\r\n", "PROXY UNKNOWN\r\n"] {
         for scheme in ["tcp", "ws"] {
             let addr = format!("{scheme}://127.0.0.1:0?proxy_protocol=127.0.0.1");
-            let client =
-                connect(&proxy(&listen(&broker, &addr).await, prefix, "").await, None).await;
+            let client = connect(&proxy(&listen(&broker, &addr).await, prefix).await, None).await;
             assert!(!may_publish(&client, "events").await, "{scheme} {prefix}");
         }
     }
@@ -149,16 +203,19 @@ async fn only_local_requests_get_the_list_of_clients() {
     for (options, path, header, status) in [
         ("", "/connz", "Host: 127.0.0.1:8222", "200"),
         ("", "/connz", "Host: rebound.example:8222", "403"),
-        ("", "/connz", "X-Forwarded-For: 192.0.2.7", "403"),
-        ("", "/healthz", "X-Forwarded-For: 192.0.2.7", "200"),
-        ("?open=true", "/connz", "X-Forwarded-For: 192.0.2.7", "200"),
+        ("", "/healthz", "Host: rebound.example:8222", "200"),
+        ("?open=true", "/connz", "Host: rebound.example:8222", "200"),
     ] {
         let addr = listen(&broker, &format!("nats+http://127.0.0.1:0{options}")).await;
-        let mut stream = TcpStream::connect(addr.rest()).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        soon(stream.read_to_string(&mut response)).await.unwrap();
-        assert_eq!(&response[9..12], status, "{options} {request}");
+        assert_eq!(status_of(&addr, path, header).await, status, "{options} {path} {header}");
     }
+}
+
+async fn status_of(monitor: &Addr, path: &str, header: &str) -> String {
+    let mut stream = TcpStream::connect(monitor.rest()).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    soon(stream.read_to_string(&mut response)).await.unwrap();
+    response[9..12].into()
 }

@@ -6,8 +6,6 @@ use rumormill_primitives::{LogLimiter, sync::Mutex};
 use rumormill_transport_api::{Error, excerpt};
 use tokio::time::Instant;
 
-use crate::http::is_loopback_host;
-
 /// The web pages that may connect to a listener, by their origin (RFC 6454): scheme, host and port.
 ///
 /// A browser lets every page connect to any address, also to one that only the user's
@@ -39,16 +37,6 @@ impl Origins {
             Self::Listed(listed) => listed.iter().any(|listed| **listed == *origin),
         };
         is_listed || is_own(&origin, local, page_scheme)
-    }
-
-    /// Whether an admitted request with this header comes for a client that may be anywhere. A proxy has
-    /// added the header, or it names a page of another machine that only `*` admits.
-    pub fn is_forwarded(&self, header: &str, value: &[u8]) -> bool {
-        if header.eq_ignore_ascii_case("Origin") {
-            let host = str::from_utf8(value).ok().and_then(|origin| origin.split_once("://"));
-            return *self == Self::Any && !host.is_some_and(|(_, host)| is_loopback_host(host));
-        }
-        FORWARDING_HEADERS.iter().any(|name| name.eq_ignore_ascii_case(header))
     }
 }
 
@@ -147,8 +135,6 @@ fn parse_origin(text: &str) -> Result<Box<str>, Error> {
     Ok(format!("{scheme}://{host_port}").into())
 }
 
-/// The headers by which proxies name their clients. Their values are not used, since a client can send any.
-const FORWARDING_HEADERS: [&str; 3] = ["Forwarded", "X-Forwarded-For", "X-Real-IP"];
 /// The number of origins that are remembered.
 const MAX_ORIGINS: usize = 64;
 
@@ -202,25 +188,6 @@ mod tests {
             assert_eq!(admits(origins, origin, "127.0.0.1:7946"), is_admitted, "{origin}");
         }
         assert!(admits("*", "null", "127.0.0.1:7946"));
-    }
-
-    #[test]
-    fn proxies_and_pages_that_only_the_wildcard_admits_are_forwarded() {
-        for (origins, header, value, is_forwarded) in [
-            ("", "forwarded", "for=127.0.0.1", true),
-            ("", "X-FORWARDED-FOR", "", true),
-            ("", "x-real-ip", "::1", true),
-            ("", "Host", "a.example", false),
-            ("https://a.example", "Origin", "https://a.example", false),
-            ("*", "Origin", "https://a.example", true),
-            ("*", "Origin", "http://localhost.a.example", true),
-            ("*", "origin", "null", true),
-            ("*", "Origin", "http://localhost:3000", false),
-            ("*", "Origin", "http://[::1]", false),
-        ] {
-            let origins: Origins = origins.parse().unwrap();
-            assert_eq!(origins.is_forwarded(header, value.as_bytes()), is_forwarded, "{value}");
-        }
     }
 
     #[test]

@@ -98,11 +98,12 @@ impl Shared {
             info.proof = Some(self.config.nodes.tls.dialer_identity(certificates)?);
         }
         let mut buffer = BytesMut::new();
-        let upgrade = receive_request(&mut tls, &mut buffer, &self.rules, local, peer).await?;
-        let Some(upgrade) = upgrade else { return Ok(None) };
-        info.forwarded |= upgrade.is_forwarded;
+        let response = receive_request(&mut tls, &mut buffer, &self.rules, local, peer).await?;
+        let Some(response) = response else { return Ok(None) };
+        // No request shows whether a proxy has passed it on.
+        info.forwarded = true;
         let failed = |e| Error::io("accepting a WebSocket", e);
-        tls.write_all(&upgrade.response).await.map_err(failed)?;
+        tls.write_all(&response).await.map_err(failed)?;
         tls.flush().await.map_err(failed)?;
         Ok(Some(conn(split(tls, true), info, Role::Server, &self.rules.settings, buffer)))
     }

@@ -96,14 +96,7 @@ mod available {
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
             let reader = Box::pin(reader);
             let writer = Box::pin(writer);
-            Ok(Stream {
-                reader,
-                writer,
-                proof: None,
-                certificate: Vec::new(),
-                is_forwarded: false,
-                is_readable: false,
-            })
+            Ok(Stream { reader, writer, proof: None, certificate: Vec::new(), is_readable: false })
         }
     }
 }

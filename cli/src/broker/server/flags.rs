@@ -12,8 +12,8 @@ use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
 By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
 each address and then `ready`. Messages go to standard error.
 
-A topic without an access list admits the clients of this machine, and holders of a certificate. If a listener has
-accounts, it admits their holders in place of local clients. --open admits all clients.
+A topic without an access list admits local clients, and holders of a certificate. No client of a listener for browsers
+is local. If a listener has accounts, it admits their holders in place of local clients. --open admits all clients.
 
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
@@ -27,7 +27,7 @@ Example: rumormill broker --topic events --topic tasks:queue
          rumormill broker --topic events --set topics.events.policy=block
          rumormill broker --nats
          rumormill broker --nats --uplink nats://hub:7422
-         rumormill broker --nats --listen nats+ws://127.0.0.1:8080 --listen nats+http://127.0.0.1:8222
+         rumormill broker --nats --open --listen nats+ws://127.0.0.1:8080 --listen nats+http://127.0.0.1:8222
          rumormill broker --config /etc/rumormill/broker.toml")]
 pub(crate) struct Args {
     #[command(flatten)]

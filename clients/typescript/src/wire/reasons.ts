@@ -7,9 +7,8 @@ const REFUSALS = [
   ["memory", "the broker's memory for messages is full"],
   [
     "not-allowed",
-    "the client has not proven an identity that has access to the topic; if the topic lists clients in " +
-      "publish and subscribe, add its key; otherwise give it an account or a certificate, " +
-      `write "anybody" there, or open the broker (broker --open, or broker.open of a node)`,
+    `the client has no access; set the topic's publish or subscribe to ["trusted", "ITS KEY"] or ["anybody"], ` +
+      "or use broker --open",
   ],
   ["not-subscribed", "the conn is not subscribed to this topic"],
   ["overrun", "the client has published more than its credit"],

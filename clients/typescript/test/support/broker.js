@@ -54,11 +54,11 @@ export class Broker {
     return folder;
   }
 
-  /** Starts a broker with `--set` for each setting, and stops it at the end of the test `t`. */
-  static async start(t, { listen = ["tcp://127.0.0.1:0"], topics = ["t", "q:queue"], set = [] } = {}) {
+  /** Starts a broker with `--set` for each setting and further `args`, and stops it at the end of the test `t`. */
+  static async start(t, { listen = ["tcp://127.0.0.1:0"], topics = ["t", "q:queue"], set = [], args = [] } = {}) {
     const broker = new Broker();
     broker.#folder = await Broker.folder(t);
-    broker.#args = [...topics.flatMap((topic) => ["--topic", topic]), ...set.flatMap((it) => ["--set", it])];
+    broker.#args = [...topics.flatMap((topic) => ["--topic", topic]), ...set.flatMap((it) => ["--set", it]), ...args];
     t.after(() => broker.kill());
     broker.#listen = listen.map((address) => address.replace("FOLDER", broker.#folder));
     await broker.#run(broker.#listen);

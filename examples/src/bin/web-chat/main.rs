@@ -21,9 +21,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(page_addr.as_deref().unwrap_or("127.0.0.1:0")).await?;
     let page = listener.local_addr()?;
 
-    // By default, a topic admits the clients of this machine.
-    let access = if page.ip().is_loopback() { Access::Trusted } else { Access::Anybody };
-    let chat = TopicConfig { publish: access.clone(), subscribe: access, ..TopicConfig::default() };
+    // A broker trusts no browser by default, since a proxy may stand between them.
+    let chat = TopicConfig {
+        publish: Access::Anybody,
+        subscribe: Access::Anybody,
+        ..TopicConfig::default()
+    };
     let topics = [("chat".parse()?, chat)].into();
     let config = Config { topics, ..Config::default() };
     let broker = Broker::start(Arc::new(rumormill::registry()?), None, config)?;

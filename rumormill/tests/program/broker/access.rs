@@ -109,17 +109,54 @@ fn a_reload_logs_what_it_opens() {
 }
 
 #[test]
-fn an_open_broker_warns_of_a_topic_that_spells_out_trusted() {
+fn a_written_list_holds_in_an_open_broker_and_in_its_printed_configuration() {
     let folder = Folder::new();
-    for (open, list, is_warned) in [
-        (true, "subscribe = ['trusted']", true),
-        (true, "", false),
-        (false, "subscribe = ['trusted']", false),
-    ] {
-        let text = format!("server.open = {open}\n[[topics]]\nname = 'a'\n{list}");
-        let checked = run(&["config", "check", &folder.write("broker.toml", &text)]);
-        let has_warning = checked.stderr.contains("the broker is open");
-        assert_eq!((checked.code, has_warning), (Some(0), is_warned), "{checked:?}");
+    let key = folder.path("key");
+    let id = succeed(&["keygen", &key]);
+    let text = format!(
+        "server.open = true\n[[topics]]\nname = 'news'\n\
+         [[topics]]\nname = 'payroll'\npublish = ['trusted']\n\
+         [[topics]]\nname = 'orders'\npublish = ['trusted', '{id}']"
+    );
+    let written = folder.write("written.toml", &text);
+    let printed = folder.write("printed.toml", &succeed(&["config", "print", &written]));
+    for file in [written, printed] {
+        let listen = ["--listen", "tcp://127.0.0.1:0", "--listen", "ws://127.0.0.1:0"];
+        let (broker, local) = folder.broker(&[&listen[..], &["--config", &file]].concat());
+        let far = broker.address();
+        for (topic, expected) in
+            [("news", [0, 0, 0]), ("payroll", [0, 1, 1]), ("orders", [0, 0, 1])]
+        {
+            let codes = [
+                publish(&local, &[topic, "x"]),
+                publish(&far, &[topic, "x", "--identity", &key]),
+                publish(&far, &[topic, "x"]),
+            ];
+            assert_eq!(codes.map(|output| output.code), expected.map(Some), "{topic} of {file}");
+        }
+        stop(broker);
+    }
+}
+
+#[test]
+fn the_default_as_version_0_13_printed_it_lifts_no_restriction_of_dead_letters() {
+    let folder = Folder::new();
+    let text = "[[topics]]\nname = 'jobs'\nrouting = 'queue'\nsubscribe = []\ndead_letter = 'failed'\n\
+                [[topics]]\nname = 'failed'\nsubscribe = ['trusted']";
+    let file = folder.write("broker.toml", text);
+    let (_broker, tcp) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--config", &file]);
+    assert!(run(&["sub", "failed", "--broker", &tcp]).stderr.contains("has no access"));
+}
+
+#[test]
+fn a_refusal_is_printed_once() {
+    let folder = Folder::new();
+    let (_broker, ws) = folder.broker(&["--listen", "ws://127.0.0.1:0", "--topic", "events"]);
+    let many = publish(&ws, &["events", "x", "--count", "20", "--rate", "100"]);
+    for refused in [publish(&ws, &["events", "x"]), many, run(&["sub", "events", "--broker", &ws])]
+    {
+        let counts = ["has no access", "--open"].map(|text| refused.stderr.matches(text).count());
+        assert_eq!((refused.code, counts), (Some(1), [1, 1]), "{refused:?}");
     }
 }
 

@@ -166,6 +166,7 @@ fn an_edit_opens_nothing_while_its_listener_waits_for_a_restart() {
         ),
         ("broker", "server.listen", topic("t", own), topic("t", "'anybody'")),
         ("broker", "server.listen", topic("t", own), topic("t", "'trusted'")),
+        ("broker", "server.listen", topic("t", own), topic("t", "'trusted', 'uid:1'")),
         ("broker", "server.listen", topic(">", own), topic(">", more) + &topic("secret", own)),
     ] {
         let files = Files(folder());
