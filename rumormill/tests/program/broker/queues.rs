@@ -198,7 +198,7 @@ async fn bench_takes_its_own_jobs_out_of_a_queue_that_gets_others_meanwhile() {
     // It begins with one message at a time.
     let mut ticks = interval(Duration::from_millis(20));
     soon(async {
-        while folder.get("/topics").await[0]["queued"]["messages"].as_u64() < Some(2) {
+        while folder.get("/topics").await[0]["queued"]["messages"].as_u64() < Some(10) {
             ticks.tick().await;
         }
     })
