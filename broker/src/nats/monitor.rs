@@ -30,8 +30,11 @@ pub(super) async fn serve(context: Context, connected: Connected) {
         };
         match Request::read(&mut stream).await? {
             Ok(request) => {
+                let is_forwarded =
+                    FORWARDING_HEADERS.iter().any(|name| request.headers(name).next().is_some());
                 // A page whose domain resolves to the loopback sends that domain as the host.
                 let is_local = is_on_loopback(local, peer)
+                    && !is_forwarded
                     && request.headers("Host").all(|it| is_loopback_host(it) || !it.contains('.'));
                 let is_trusted = is_local || !stream.certificate.is_empty();
                 respond(&context, &request, is_trusted).send(&request.method, stream).await?;
@@ -122,6 +125,8 @@ fn duration(duration: Duration) -> String {
     parts.map(|(count, unit)| format!("{count}{unit}")).collect()
 }
 
+/// Each shows that a proxy has passed a request on. Their absence shows nothing.
+const FORWARDING_HEADERS: [&str; 3] = ["Forwarded", "X-Forwarded-For", "X-Real-IP"];
 const OK: &str = "200 OK";
 const PRIVATE_CONNZ: &str = "/connz shows the addresses and subjects of clients. Request it at \
     localhost or with a certificate, or give the listener the option open=true.";

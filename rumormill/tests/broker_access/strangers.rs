@@ -203,6 +203,7 @@ async fn only_local_requests_get_the_list_of_clients() {
     for (options, path, header, status) in [
         ("", "/connz", "Host: 127.0.0.1:8222", "200"),
         ("", "/connz", "Host: rebound.example:8222", "403"),
+        ("", "/connz", "X-Forwarded-For: 192.0.2.7", "403"),
         ("", "/healthz", "Host: rebound.example:8222", "200"),
         ("?open=true", "/connz", "Host: rebound.example:8222", "200"),
     ] {
