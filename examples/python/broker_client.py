@@ -116,6 +116,8 @@ class Broker:
             last_received = time.monotonic()
             if frame[0] == SUBSCRIBED:
                 is_queue = frame[1] == 1
+                if is_queue and count == sys.maxsize and is_piped():
+                    sys.exit("jobs are acked when they are printed, so a pipe needs a COUNT")
                 print(f"subscribed to {topic}", file=sys.stderr, flush=True)
             elif frame[0] == GAP:
                 first, last = struct.unpack(">QQ", split_name(frame[1:])[1][:16])
@@ -127,8 +129,6 @@ class Broker:
                     (length,) = struct.unpack(">I", block[:4])
                     sys.stdout.buffer.write(block[4 : 4 + length] + b"\n")
                     sys.stdout.buffer.flush()
-                    if is_queue:
-                        wait_for_reader()
                     ack = struct.pack(">BQI", 0, seq, 1) if is_queue else struct.pack(">Q", seq)
                     self.send(bytes([SETTLE if is_queue else SEEN]) + name(topic) + ack)
                     block, seq, count = block[4 + length :], seq + 1, count - 1
@@ -140,20 +140,10 @@ class Broker:
             pass
 
 
-def wait_for_reader() -> None:
-    """Waits until a pipe has no unread job, so that none is acked that its reader never sees. Only Linux tells."""
-    if sys.platform != "linux" or not stat.S_ISFIFO(os.fstat(1).st_mode):
-        return
-    import fcntl
-    import termios
-
-    pipe = select.poll()
-    pipe.register(1, select.POLLERR)
-    has_left = False
-    while any(fcntl.ioctl(1, termios.FIONREAD, bytes(4))):
-        if has_left:
-            sys.exit("the reader has left")
-        has_left = bool(pipe.poll(1))
+def is_piped() -> bool:
+    """A pipe does not show which jobs its reader has begun, so it could lose a whole backlog."""
+    mode = os.fstat(1).st_mode
+    return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
 
 
 def name(text: str) -> bytes:

@@ -121,6 +121,12 @@ mod python {
         );
     }
 
+    fn check_endless_pipe(addr: &str) {
+        let output = client(&[addr, "sub", "queue"]).wait_with_output().expect("it ends");
+        let err = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && err.contains("a pipe needs a COUNT"), "{err}");
+    }
+
     #[tokio::test]
     async fn a_client_in_python_publishes_and_subscribes() {
         if !has_python() {
@@ -140,6 +146,7 @@ mod python {
                 check(&addr, "fan");
                 check(&addr, "queue");
                 check_refused(&addr);
+                check_endless_pipe(&addr);
             });
             checks.await.unwrap();
             let queued = broker.stats().topics["queue"].queued.messages;
