@@ -90,7 +90,10 @@ pub enum ConnectAttemptError {
     #[error("no broker answers there: {0}")]
     Malformed(#[from] Malformed),
     /// The node for which the client acts has not signed for it.
-    #[error("the node has not signed the proof of its key; it has left, or does not answer")]
+    #[error(
+        "the node has not signed the proof of its key; it has left, does not answer, or has just seen \
+         this broker restart"
+    )]
     NoProof,
     /// The broker refused the client.
     #[error("the broker refused: {why}{}", Details(.text))]

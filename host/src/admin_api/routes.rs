@@ -53,7 +53,7 @@ const ROUTES: &[(&str, &str, &str, Handle)] = &[
     ("GET", "/brokers", "", |request| Box::pin(broker::list(request))),
     #[cfg(feature = "broker")]
     ("POST", "/broker-proof", "?broker=NODE&nonces=BASE64URL", |request| {
-        at_once(broker::prove(request))
+        Box::pin(broker::prove(request))
     }),
     ("GET", "/events", "?history=0", |request| Box::pin(events::follow(request))),
     ("GET", "/watch", "?among=SELECTOR", |request| Box::pin(events::watch(request))),

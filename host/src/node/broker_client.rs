@@ -1,14 +1,16 @@
 //! Clients of the cluster's brokers that act for this node.
 
-use std::{future::ready, sync::Arc};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use rumormill_broker::{
     Client, ClientConfig, ClientError, ClusterBrokers, Membership, Side, proof_digest, wire::NONCE,
 };
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
+use rumormill_node::route_findings;
 use rumormill_primitives::task::BoxFuture;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::time::timeout;
+use tracing::debug;
 
 use super::{Node, WeakNode, brokers::further_transports};
 
@@ -69,6 +71,28 @@ impl Node {
         is_known.then(|| self.0.key.sign(Purpose::Broker, &digest))
     }
 
+    /// Returns whether a broker that a client has reached is of a later start than this node knows. It is
+    /// about to come last, so the client has to try the others first.
+    pub(crate) fn has_lost_its_rank(&self, broker: NodeId) -> impl Future<Output = bool> + use<> {
+        let named = self.named_brokers().into_iter().map(|(host, ..)| host);
+        let mut hosts = self.brokers().into_iter().map(|(host, _)| host).chain(named);
+        let has_rivals = hosts.any(|host| host != broker);
+        let recorded = self.endpoint().member_session(broker).filter(|_| has_rivals);
+        let check = recorded.map(|(session, _)| {
+            (session, self.call_bytes(broker, route_findings::PROTOCOL, []).timeout(CHECK_TIMEOUT))
+        });
+        let node = self.downgrade();
+        async move {
+            let Some((recorded, call)) = check else { return false };
+            // Any call reaches the process that runs now, whatever its result is.
+            drop(call.await);
+            let live = node.upgrade().and_then(|node| node.endpoint().live_session(broker));
+            let has_restarted = live.is_some_and(|live| live != recorded);
+            debug!(%broker, has_restarted, "checked the start of a broker");
+            has_restarted
+        }
+    }
+
     /// Leaves out the addresses for NATS clients.
     fn dialable_brokers(&self) -> Vec<(NodeId, Addr)> {
         let mut brokers = self.brokers();
@@ -102,6 +126,15 @@ impl Membership for NodeMembership {
         broker: NodeId,
         nonces: [[u8; NONCE]; 2],
     ) -> BoxFuture<'_, Option<[u8; SIGNATURE_LEN]>> {
-        Box::pin(ready(self.0.upgrade().and_then(|node| node.sign_for_broker(broker, nonces))))
+        Box::pin(async move {
+            let has_lost_its_rank = self.0.upgrade()?.has_lost_its_rank(broker);
+            if has_lost_its_rank.await {
+                return None;
+            }
+            self.0.upgrade()?.sign_for_broker(broker, nonces)
+        })
     }
 }
+
+/// A broker whose node does not answer so soon keeps its rank.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rumormill::{
-    Node,
+    Admission, Node, NodeBuilder,
     broker::{Access, AckPolicy, Client, ClientConfig, Subscription, SubscriptionEvent},
     gossip::{MemberInfo, MemberStatus},
     identity::SecretKey,
@@ -209,6 +209,31 @@ async fn new_clients_meet_the_running_ones_after_each_restart_of_a_broker() {
         assert!(timeout(Duration::from_secs(20), jobs.next()).await.is_err());
     }
     assert_eq!(warnings.find(&["older broker"]), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_do_not_return_to_a_broker_whose_restart_gossip_has_not_reported_yet() {
+    let key = SecretKey::generate();
+    let host = |builder: NodeBuilder| {
+        builder.identity(key.clone()).set("broker.listen", "mem://a:2").set("topics", "jobs:queue")
+    };
+    for pause in (1..200).step_by(40) {
+        let mut cluster = Cluster::new(9);
+        let app = cluster.start("app").await.unwrap();
+        cluster.start_with("a", host).await.unwrap();
+        start_broker(&mut cluster, "b").await;
+        cluster.converged().await;
+        let worker = app.connect_broker().await.unwrap();
+        let mut jobs = worker.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.unwrap();
+        cluster.crash("a").await;
+        sleep_until(Instant::now() + Duration::from_millis(pause)).await;
+        // The new process knows no member, so the client can reach it before its record spreads.
+        let restarted = host(cluster.builder("a", Admission::Open).unwrap());
+        let _restarted = restarted.start().await.unwrap();
+        sleep_until(Instant::now() + Duration::from_secs(10)).await;
+        assert!(may_publish(&app.connect_broker().await.unwrap(), "jobs").await);
+        assert_eq!(next_job(&mut jobs).await, 0, "after {pause} ms");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use hyper::StatusCode;
-use rumormill_broker::Broker;
+use rumormill_broker::{Broker, wire::NONCE};
 
 use super::{Reply, Request};
 use crate::{
@@ -28,7 +28,7 @@ pub(super) async fn list(request: Request<'_>) -> Reply {
 }
 
 /// Proves the node's key to a broker of the cluster, for a client that acts for the node.
-pub(super) fn prove(mut request: Request<'_>) -> Reply {
+pub(super) async fn prove(mut request: Request<'_>) -> Reply {
     let broker = request.query.required("broker")?;
     let nonces = request.query.required("nonces")?;
     let node = request.node()?;
@@ -37,12 +37,17 @@ pub(super) fn prove(mut request: Request<'_>) -> Reply {
     let nonces = URL_SAFE_NO_PAD.decode(nonces).unwrap_or_default();
     let nonces =
         nonces.split_first_chunk().and_then(|(first, rest)| Some([*first, rest.try_into().ok()?]));
-    let nonces = nonces.ok_or_else(|| {
+    let nonces: [[u8; NONCE]; 2] = nonces.ok_or_else(|| {
         malformed("'nonces' are not those of the Hello and the Welcome, in base64url")
     })?;
     // The broker would end the client's subscriptions for good, although the node may only restart.
     if node.core().is_leaving() {
         return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the node is leaving"));
+    }
+    // With nonces of zero, a client has reached no broker yet, and only asks whether the node signs.
+    if nonces.as_flattened().iter().any(|byte| *byte != 0) && node.has_lost_its_rank(broker).await {
+        let text = "the node of 'broker' has restarted; try the other brokers first";
+        return Err(HttpError::new(StatusCode::CONFLICT, text));
     }
     let unknown =
         || HttpError::new(StatusCode::CONFLICT, "'broker' is no live member with a broker");
