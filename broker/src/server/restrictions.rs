@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Access, Routing, TopicConfig, TopicName};
+use crate::{Access, Principal, Routing, TopicConfig, TopicName};
 
 type Entries = BTreeMap<TopicName, TopicConfig>;
 
@@ -63,7 +63,7 @@ pub(super) fn of_dead_letters(entries: &Entries) -> Entries {
     let patterns = restricted_patterns(entries);
     let next = |from: &TopicConfig| {
         let name = from.dead_letter.as_ref().filter(|_| from.routing == Routing::Queue)?;
-        entries.get_key_value(name).filter(|(_, topic)| !is_list(&topic.subscribe))
+        entries.get_key_value(name).filter(|(_, topic)| !names_clients(&topic.subscribe))
     };
     // A valid configuration has no cycles.
     let targets = |queue| std::iter::successors(next(queue), |(_, topic)| next(topic));
@@ -112,6 +112,11 @@ fn intersection(one: &Access, other: &Access) -> Access {
         each.push(other.clone());
     }
     Access::All(each)
+}
+
+/// Version 0.13 printed the default as a list of the trusted clients, so that alone lifts no restriction.
+fn names_clients(access: &Access) -> bool {
+    is_list(access) && *access != Access::Only(vec![Principal::Trusted])
 }
 
 fn is_list(access: &Access) -> bool {

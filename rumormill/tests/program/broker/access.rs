@@ -144,8 +144,11 @@ fn the_default_as_version_0_13_printed_it_lifts_no_restriction_of_dead_letters()
     let text = "[[topics]]\nname = 'jobs'\nrouting = 'queue'\nsubscribe = []\ndead_letter = 'failed'\n\
                 [[topics]]\nname = 'failed'\nsubscribe = ['trusted']";
     let file = folder.write("broker.toml", text);
-    let (_broker, tcp) = folder.broker(&["--listen", "tcp://127.0.0.1:0", "--config", &file]);
-    assert!(run(&["sub", "failed", "--broker", &tcp]).stderr.contains("has no access"));
+    for open in [&[][..], &["--open"]] {
+        let args = [&["--listen", "tcp://127.0.0.1:0", "--config", &file], open].concat();
+        let (_broker, tcp) = folder.broker(&args);
+        assert!(run(&["sub", "failed", "--broker", &tcp]).stderr.contains("has no access"));
+    }
 }
 
 #[test]
