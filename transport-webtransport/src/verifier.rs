@@ -91,7 +91,8 @@ impl Verifier {
                 let what = format!("proving a node's key by the certificate at {addr}");
                 Error::unsupported(
                     what,
-                    "use the option cert_hash or ca, or name the authority in SSL_CERT_FILE",
+                    "use the option cert_hash or ca; or name the authority in SSL_CERT_FILE, and have the \
+                     node advertise the name that its certificate has",
                 )
             }
             (_, problem) => handshake_error(addr, problem),

@@ -94,7 +94,9 @@ impl ReadLoop {
         let limit = || conn.server.partial_memory.limit().min(conn.server.inner.memory.limit());
         // The client gets memory for all of it, or clients with a part each could wait for each other.
         while whole <= limit() && conn.is_blocked_by(subject) {
-            if let Some(permits) = self.acquire(whole) {
+            // Half of the memory for parts is left to the messages that cannot wait for it.
+            let may_reserve = conn.server.partial_memory.used() <= limit() / 2;
+            if may_reserve && let Some(permits) = self.acquire(whole) {
                 self.partial = Some((len, permits));
                 return;
             }
