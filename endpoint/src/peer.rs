@@ -256,7 +256,7 @@ impl Peer {
         let has_end_of_file = link.lock().has_end_of_file;
         let mut state = self.lock();
         if link.delivery() == Delivery::Stream {
-            state.watch.last_end_of_file = has_end_of_file.then(Instant::now);
+            state.watch.on_stream_withdrawn(has_end_of_file && !link.is_replaced(), heard);
         }
         state.last_heard = state.last_heard.max(Some(heard));
         state.last_used = Some(Instant::now());

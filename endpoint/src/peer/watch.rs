@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Watch {
     is_watched: bool,
     last_end: Option<(StreamEnd, Instant)>,
-    /// When the last stream has ended, if the other side has shut it down.
+    /// When the other side has shut a stream down that no other one has outlived.
     pub(super) last_end_of_file: Option<Instant>,
 }
 
@@ -30,6 +30,17 @@ pub(crate) enum StreamEnd {
     Reset,
     /// Of its own accord. If a proxy has done that, the peer has noticed it, too.
     Closed,
+}
+
+impl Watch {
+    pub(super) fn on_stream_withdrawn(&mut self, has_end_of_file: bool, heard: Instant) {
+        if has_end_of_file {
+            self.last_end_of_file = Some(Instant::now());
+        } else {
+            // The host of a process that ends resets those of its streams that have unread data.
+            self.last_end_of_file.take_if(|at| heard > *at || at.elapsed() > MAX_END_SPREAD);
+        }
+    }
 }
 
 impl Peer {
@@ -91,5 +102,7 @@ impl PeerState {
 }
 
 const STREAM_ROLES: [ConnRole; 2] = [ConnRole::UrgentStream, ConnRole::Bulk];
+/// The streams of a process end within this time of each other.
+const MAX_END_SPREAD: Duration = Duration::from_secs(1);
 /// How long the end of a stream explains a refusal.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
