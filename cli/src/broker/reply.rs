@@ -74,20 +74,26 @@ async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
     let mut requests = subscribe(client, args.topic.clone(), args.group.as_ref(), None).await?;
     let jobs = JobOutput::of_stdout();
     let mut remaining = args.count.unwrap_or(u64::MAX);
+    let mut has_noted_pipe = false;
     while remaining > 0 {
         match requests.next().await {
             Some(SubscriptionEvent::Message(request)) => {
                 let text = escape(&String::from_utf8_lossy(&request.payload));
                 // A job that needs no reply is done once it has been read. In a pipe that is not known, so it
-                // stays unacked. A nack would print it again at once.
+                // is nacked. Unacked, such jobs would fill the window and hold up the requests.
                 let is_job = requests.routing() == Routing::Queue && request.reply_to().is_none();
                 block_in_place(|| output::line(text))?;
                 let has_replied = reply(client, args, &request).await;
                 remaining -= u64::from(has_replied);
                 if has_replied || is_job && jobs == JobOutput::Direct {
                     requests.ack(&request);
-                } else if !is_job {
+                } else {
                     requests.nack(&request);
+                    if is_job && !std::mem::replace(&mut has_noted_pipe, true) {
+                        output::note(
+                            "jobs that need no reply stay in their queue; send the output to a file",
+                        );
+                    }
                 }
             }
             Some(SubscriptionEvent::Gap(gap)) => print_gap(requests.last_topic(), &gap),

@@ -116,12 +116,13 @@ async fn a_file_gets_all_jobs() {
 
 #[tokio::test]
 async fn reply_does_not_ack_a_job_that_it_has_only_written_to_a_pipe() {
-    let queues = Queues::with(&["a", "b"]);
+    let queues = Queues::with(&["a"]);
     let mut reply = queues.start("reply", &[], Stdio::piped());
     let mut lines = BufReader::new(reply.0.stdout.take().expect("a pipe")).lines();
-    for job in ["a", "b"] {
-        assert_eq!(lines.next().expect("a delivery").expect("text"), job);
+    // The job is nacked, so it comes again.
+    for _ in 0..2 {
+        assert_eq!(lines.next().expect("a delivery").expect("text"), "a");
     }
-    drop(reply);
-    assert_eq!(queues.take(2), ["a", "b"]);
+    let mut notes = BufReader::new(reply.0.stderr.take().expect("a pipe")).lines();
+    assert!(notes.any(|note| note.expect("text").contains("send the output to a file")));
 }
