@@ -22,7 +22,7 @@ use super::{
     publish_ack::{Outcomes, PublishAckFuture, PublishAckRange, Receipt},
     publish_batch::PublishBatch,
     report::ClientStats,
-    topic_queue::{PUBLISH_HEADER_LEN, PublishAckMode, PublishLimits, TopicQueue},
+    topic_queue::{PUBLISH_HEADER_LEN, PublishAckMode, PublishLimits, TopicQueue, topic_key},
 };
 use crate::{
     ClientConfig, PublishError, TopicName,
@@ -37,8 +37,8 @@ pub(super) struct Outbox {
     by_topic: BTreeMap<TopicName, usize>,
     /// The index of the queue for messages that name their topics.
     named_index: Option<usize>,
-    /// The bytes that it has sent over this conn.
-    named_bytes: u64,
+    /// The bytes that it has sent over this conn, by the hash of their topic.
+    named_bytes: [u64; NAMED_BUCKETS],
     /// The indexes of queues that may have something to send, in turn.
     listed: VecDeque<usize>,
     control: VecDeque<Bytes>,
@@ -157,7 +157,7 @@ impl Outbox {
             queues: Vec::new(),
             by_topic: BTreeMap::new(),
             named_index: None,
-            named_bytes: 0,
+            named_bytes: [0; NAMED_BUCKETS],
             listed: VecDeque::new(),
             control: VecDeque::new(),
             acked_inboxes: Vec::new(),
@@ -179,8 +179,7 @@ impl Outbox {
             return *index;
         }
         let index = self.add_queue(topic.clone());
-        // It is not known which topics those went to.
-        self.queues[index].named_bytes = self.named_bytes;
+        self.queues[index].named_bytes = self.named_bytes[named_bucket(topic.as_str())];
         self.by_topic.insert(topic.clone(), index);
         index
     }
@@ -464,7 +463,7 @@ impl Outbox {
             final_ping: FinalPing::None,
         });
         self.control = control;
-        self.named_bytes = 0;
+        self.named_bytes.fill(0);
         self.stats.is_connected = true;
         self.stats.reconnects += u64::from(!is_first);
         self.listed.clear();
@@ -523,6 +522,12 @@ impl Outbox {
     }
 }
 
+fn named_bucket(topic: &str) -> usize {
+    topic_key(topic) as usize % NAMED_BUCKETS
+}
+
+/// Topics that share a bucket only make each other's messages count as uncertain for longer.
+const NAMED_BUCKETS: usize = 64;
 /// How long acks may wait for other frames.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(20);
 /// How often a client that closes asks whether a full topic has accepted its messages.

@@ -52,6 +52,15 @@ async fn the_credit_for_other_messages_of_the_client_confirms_no_job() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn earlier_messages_to_other_topics_make_no_job_uncertain() {
+    let server = small_queue().await;
+    let client = server.client().await;
+    client.publish_to("other", vec![0; 100_000]).await.unwrap_err();
+    publish(&client, ROOM + 200).await;
+    assert_eq!(client.close(SECOND).await.uncertain, 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_waits_until_a_full_queue_has_room() {
     let server = small_queue().await;
     let client = server.client().await;

@@ -3,7 +3,9 @@
 use rumormill_transport_api::Batch;
 use tokio::time::Instant;
 
-use super::{ConnState, FINAL_PING_TOKEN, FinalPing, MAX_ACK_DELAY, Outbox, State, WriteAction};
+use super::{
+    ConnState, FINAL_PING_TOKEN, FinalPing, MAX_ACK_DELAY, Outbox, State, WriteAction, named_bucket,
+};
 use crate::{
     TopicName,
     client::{
@@ -77,11 +79,13 @@ impl Outbox {
             queue.drop_unsendable(limits, &mut self.stats, out);
             match queue.next_len() {
                 Some(len) if batch.is_empty() || batch.bytes() + len <= MAX_BATCH_BYTES => {
-                    let named = queue.next_topic().map(|topic| self.by_topic.get(topic).copied());
+                    let named = queue
+                        .next_topic()
+                        .map(|topic| (named_bucket(topic), self.by_topic.get(topic).copied()));
                     let frame = queue.take(is_closing, now, &mut self.stats);
-                    if let Some(publisher) = named {
+                    if let Some((bucket, publisher)) = named {
                         let bytes = frame.iter().map(|part| part.len() as u64).sum::<u64>();
-                        self.named_bytes += bytes;
+                        self.named_bytes[bucket] += bytes;
                         if let Some(publisher) = publisher {
                             self.queues[publisher].named_bytes += bytes;
                         }
