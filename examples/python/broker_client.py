@@ -2,7 +2,7 @@
 """A client of a broker in Python, without a library: docs/reference/wire.md, section Broker, in code.
 
 python3 broker_client.py tcp://127.0.0.1:4322 pub TOPIC MESSAGE...   each acknowledged
-python3 broker_client.py unix:///run/b.sock sub TOPIC [COUNT]        of a queue, each settled
+python3 broker_client.py unix:///run/b.sock sub TOPIC [COUNT]        of a queue, each acked when printed
 """
 
 import os
