@@ -1,6 +1,6 @@
 //! Counts the members that have lately failed, so that a member knows when it is on the smaller side of a split.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_state::{MemberChange, Removal};
 use rumormill_transport_api::NodeId;
@@ -13,9 +13,10 @@ use crate::holder::Holder;
 pub(crate) struct Absences(BTreeMap<NodeId, Instant>);
 
 impl Absences {
-    /// Whether more members have lately failed than are `live`, which includes this one.
-    pub(crate) fn outnumber(&self, live: usize) -> bool {
-        self.0.values().filter(|at| at.elapsed() < MAX_AGE).count() > live
+    /// Compares this member's side with the other one. Of the `live` members, the `silent` ones have not failed yet.
+    pub(crate) fn compare_sides(&self, live: usize, silent: usize) -> Ordering {
+        let failed = self.0.values().filter(|at| at.elapsed() < MAX_AGE).count();
+        live.saturating_sub(silent).cmp(&(failed + silent))
     }
 }
 

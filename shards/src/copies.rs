@@ -1,6 +1,6 @@
 //! Takes over offered partitions, and decides between two copies of a key.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_state::Readiness;
 use rumormill_transport_api::NodeId;
@@ -108,6 +108,10 @@ fn contest<T>(
     let own = &mut table.partitions[number as usize];
     let newer = offered.notes.filter(|notes| notes.history.made_at > own.history.made_at);
     let is_offer_newer = newer.is_some();
+    let tie_age = newer
+        .as_ref()
+        .filter(|notes| notes.history.is_tied)
+        .map(|notes| Duration::from_millis(holder.now_ms().saturating_sub(notes.history.made_at)));
     let mut keys = BTreeMap::new();
     if let Some(notes) = newer {
         own.history = notes.history;
@@ -117,6 +121,10 @@ fn contest<T>(
     keys.extend(offered.keys.into_iter().map(|(key, value)| (key.into(), Some(value))));
     for (key, offered) in keys {
         let lease = Lease::entered(holder, table, number, &key);
+        // Without a majority, a copy that has stayed in use is not outdated.
+        let idle_time = lease.cell.state.lock().value_idle_time();
+        let is_in_use = tie_age.zip(idle_time).is_some_and(|(age, idle_time)| idle_time < age);
+        let is_offer_newer = is_offer_newer && !is_in_use;
         conflicts.push(Conflict { lease, offered, is_offer_newer, is_saved });
     }
 }

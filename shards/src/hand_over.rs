@@ -23,7 +23,7 @@ use crate::{
     holder::{Holder, tag, without_panic},
     search::Search,
     shards::Value,
-    tokens::{Freeze, OfferId, Subject},
+    tokens::{Freeze, OfferId, Subject, Tokens},
     waits::{doubling, retry_at, sleep_until_some},
     wire::{Notes, OfferHead, Version, decode_taken, put_bytes, put_partition},
 };
@@ -32,8 +32,8 @@ use crate::{
 struct Sender<'a, T> {
     holder: &'a Holder<T>,
     to: NodeId,
-    /// The partitions that take no calls while this waits for their handlers.
-    closing: BTreeSet<u32>,
+    /// The partitions that take no calls while this waits for their handlers, and since when.
+    closing: BTreeMap<u32, Instant>,
     /// Those that have stayed here in spite of an attempt. They wait for the next retry.
     postponed: BTreeSet<u32>,
     /// The offers in a row of which the member has taken nothing.
@@ -66,7 +66,7 @@ pub(crate) fn misplaced<T>(holder: &Holder<T>) -> BTreeMap<NodeId, BTreeSet<u32>
 /// Offers a member its partitions until this one holds none of them. `batches` limits the memory of all senders.
 pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId, batches: &Semaphore) {
     let mut sender =
-        Sender { holder, to, closing: BTreeSet::new(), postponed: BTreeSet::new(), refusals: 0 };
+        Sender { holder, to, closing: BTreeMap::new(), postponed: BTreeSet::new(), refusals: 0 };
     let mut failures = 0;
     let mut retry = None;
     loop {
@@ -78,11 +78,13 @@ pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId, batches: &Sem
             return;
         }
         let mut ready = Vec::from_iter(due.difference(&sender.postponed).copied());
-        {
+        let may_close = {
             let tokens = &holder.table.lock().tokens;
-            ready.retain(|partition| !tokens.awaits_handlers(*partition));
-        }
-        ready.sort_by_key(|partition| !sender.closing.contains(partition));
+            let may_close = sender.may_close(tokens);
+            ready.retain(|it| !tokens.awaits_handlers(*it) && (may_close || !tokens.is_busy(*it)));
+            may_close
+        };
+        ready.sort_by_key(|partition| !sender.closing.contains_key(partition));
         if !ready.is_empty() {
             let _permit = batches.acquire().await;
             match sender.send_batch(&ready).await {
@@ -109,6 +111,7 @@ pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId, batches: &Sem
                 sender.postponed.clear();
             }
             () = changed => (),
+            () = sleep_until(Instant::now() + SLOW_HANDLER_TIME / 4), if !may_close => (),
         }
     }
 }
@@ -165,22 +168,34 @@ impl<T: Value> Sender<'_, T> {
         let mut batch =
             Batch { partitions: Vec::new(), version, offer, may_be_taken: false.into() };
         let owners = holder.owners.current();
-        let mut due = ready.iter().copied().filter(|it| owners.partition_owners(*it) == [to]);
-        for partition in due.by_ref() {
-            let freeze = holder.table_at(Instant::now()).tokens.freeze(partition);
+        for &partition in ready.iter().filter(|it| owners.partition_owners(**it) == [to]) {
+            let now = Instant::now();
+            let freeze = {
+                let tokens = &mut holder.table_at(now).tokens;
+                if tokens.is_busy(partition) && !self.may_close(tokens) {
+                    continue;
+                }
+                tokens.freeze(partition)
+            };
             match freeze {
                 Freeze::Frozen => self.encode(partition, &mut batch),
-                Freeze::Closing => _ = self.closing.insert(partition),
+                Freeze::Closing => _ = self.closing.insert(partition, now),
                 Freeze::Unavailable => _ = self.postponed.insert(partition),
             }
             if batch.offer.len() >= BATCH_BYTES {
                 break;
             }
         }
-        // On a slow link, the partitions that do not fit would otherwise stay closed for many batches.
-        let later = BTreeSet::from_iter(due);
-        self.reopen(|partition| later.contains(partition));
         batch
+    }
+
+    /// Whether another busy partition may close. On a slow link, too many would wait for their batch and fail their
+    /// calls. But those that wait for slow handlers must not hold up the others, so each makes room for two more.
+    fn may_close(&self, tokens: &Tokens) -> bool {
+        let is_slow = |(partition, since): &(&u32, &Instant)| {
+            tokens.awaits_handlers(**partition) && since.elapsed() >= SLOW_HANDLER_TIME
+        };
+        self.closing.len() < MAX_CLOSING + 2 * self.closing.iter().filter(is_slow).count()
     }
 
     /// Adds a frozen partition to a batch. One with a value that has no encoding stays here.
@@ -336,7 +351,7 @@ impl<T: Value> Sender<'_, T> {
 
     /// Lets those of the closing partitions take calls again that will not move now.
     fn reopen(&mut self, stays: impl Fn(&u32) -> bool) {
-        for partition in self.closing.extract_if(.., stays) {
+        for (partition, _) in self.closing.extract_if(.., |partition, _| stays(partition)) {
             self.holder.table.lock().tokens.reopen(partition);
             // The sender to its new owner may wait for it.
             self.holder.changed.notify_waiters();
@@ -355,6 +370,10 @@ impl<T: Value> Sender<'_, T> {
 const BATCH_BYTES: usize = 1 << 20;
 /// The batches that a member sends at a time, and those that it receives. Further senders wait.
 pub(crate) const MAX_BATCHES: usize = 32;
+/// The busy partitions that close for one member at a time. The others take calls meanwhile.
+const MAX_CLOSING: usize = 16;
+/// A closing partition whose handlers run for so long makes room for others.
+const SLOW_HANDLER_TIME: Duration = Duration::from_secs(1);
 /// The waits between attempts in which no partition has moved.
 const PUSH_RETRY: Retry = doubling(Duration::from_millis(20), Duration::from_secs(5));
 /// The waits before an offer is repeated. They are short, since keys are frozen meanwhile.

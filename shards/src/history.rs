@@ -4,7 +4,8 @@
 //! wins. Only the keys that were removed need a record.
 //!
 //! That does not hold for a token that the smaller side of a split has made, since the former holder has probably gone
-//! on serving the majority. Such a token counts as the oldest.
+//! on serving the majority. Such a token counts as the oldest. If the sides are equal, the former holder keeps the keys
+//! that it has gone on serving.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,8 @@ use bytes::Buf;
 pub(crate) struct History {
     /// In milliseconds since 1970, or 0 if a minority has made it.
     pub(crate) made_at: u64,
+    /// Whether exactly half of the members were away then.
+    pub(crate) is_tied: bool,
     /// The hashes of those keys.
     pub(crate) removed: BTreeSet<u64>,
 }

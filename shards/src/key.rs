@@ -2,7 +2,7 @@
 //!
 //! Only a user that has the value enters the partition. So neither a queued call nor a load delays a hand-over.
 
-use std::{mem::take, sync::Arc};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use rumormill_primitives::sync::Mutex;
 use tokio::{
@@ -92,6 +92,11 @@ impl<T> State<T> {
     /// Whether the value would be lost with this member.
     pub(crate) fn is_unsaved(&self, has_store: bool) -> bool {
         self.has_value() && (self.is_changed || !has_store)
+    }
+
+    /// How long the value has had no call, if there is one.
+    pub(crate) fn value_idle_time(&self) -> Option<Duration> {
+        self.has_value().then(|| self.used_at.elapsed())
     }
 
     pub(crate) fn is_inherited(&self) -> bool {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 pub(crate) struct Queue {
     bytes: usize,
     kinds: Vec<Kind>,
-    /// When the first call had to wait.
+    /// When a call has last found the queue short.
     since: Option<Instant>,
 }
 
@@ -39,9 +39,12 @@ impl Queue {
         time_left: Duration,
         now: Instant,
     ) -> Option<Queued> {
+        let wait: Duration = self.kinds.iter().map(|kind| kind.time() * kind.waiting).sum();
+        if wait < usable(time_left) / 2 {
+            self.since = Some(now);
+        }
         // A few slow handlers say little about the next ones, so a short slowdown gets no call refused.
         let has_lasted = now - *self.since.get_or_insert(now) >= time_left / 3;
-        let wait: Duration = self.kinds.iter().map(|kind| kind.time() * kind.waiting).sum();
         // A key may take as much as is still free. So any number of hot keys leave room for another one.
         let has_room = self.bytes < MAX_QUEUED_BYTES.saturating_sub(total);
         if !has_room || (has_lasted && wait + self.kind(name).time() > usable(time_left)) {

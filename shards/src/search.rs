@@ -30,6 +30,8 @@ pub(crate) struct Search<'a, T> {
     blocked_since: Option<Instant>,
     /// Until when it waits for silent members that do not announce the shards.
     tags_due: Option<Instant>,
+    /// The members without whose answer the last round has gone on.
+    skipped: usize,
     has_warned: bool,
 }
 
@@ -64,7 +66,7 @@ pub(crate) async fn run<T: Value>(holder: &Holder<T>, subject: Subject, wanted: 
 
 impl<'a, T: Value> Search<'a, T> {
     pub(crate) fn new(holder: &'a Holder<T>, subject: Subject) -> Self {
-        Self { holder, subject, blocked_since: None, tags_due: None, has_warned: false }
+        Self { holder, subject, blocked_since: None, tags_due: None, skipped: 0, has_warned: false }
     }
 
     /// Asks all members for the tokens of its subject; `copies` are the frozen partitions, if it is those. Makes the
@@ -122,7 +124,7 @@ impl<'a, T: Value> Search<'a, T> {
             ?verdict,
             "asked the members for tokens"
         );
-        let is_minority = table.absences.outnumber(view.len());
+        let side = table.absences.compare_sides(view.len(), self.skipped);
         for &partition in missing {
             let is_made = table.tokens.is_held(partition);
             if is_made && subject == (Subject::Copies { may_resume: true }) {
@@ -130,10 +132,11 @@ impl<'a, T: Value> Search<'a, T> {
             } else if is_made || table.tokens.is_absent(partition) {
                 outdated.push(table.clear(partition));
                 let history = &mut table.partitions[partition as usize].history;
-                if is_made && is_minority {
+                if is_made && side.is_lt() {
                     *history = History::default();
                 } else if is_made {
                     history.restart(holder.now_ms());
+                    history.is_tied = side.is_eq();
                 }
             }
         }
@@ -192,12 +195,14 @@ impl<'a, T: Value> Search<'a, T> {
         if silent.is_empty() || has_holder(&silent) {
             self.tags_due = None;
         }
+        self.skipped = 0;
         if self.tags_due.is_some_and(|due| due <= Instant::now()) {
             debug!(
                 placement = &*holder.name,
                 ?silent,
                 "goes on without members that hold no shards"
             );
+            self.skipped = silent.len();
             others -= silent.len();
             silent.clear();
         }

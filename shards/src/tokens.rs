@@ -189,6 +189,11 @@ impl Tokens {
         matches!(self.slots[partition as usize].token, Token::Closing { running: 1.. })
     }
 
+    /// Whether a partition takes calls, and has handlers.
+    pub(crate) fn is_busy(&self, partition: u32) -> bool {
+        matches!(self.slots[partition as usize].token, Token::Held { running: 1.. })
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         let is_running = |slot: &Slot| {
             matches!(slot.token, Token::Held { running: 1.. } | Token::Closing { running: 1.. })

@@ -151,7 +151,9 @@ pub(crate) fn put_partition(
     bytes.put_u32(partition);
     bytes.put_u64(generation);
     if let Some(Notes { is_saved, is_doubted, history }) = notes {
-        bytes.put_u8(u8::from(*is_saved) | u8::from(*is_doubted) << 1);
+        bytes.put_u8(
+            u8::from(*is_saved) | u8::from(*is_doubted) << 1 | u8::from(history.is_tied) << 2,
+        );
         bytes.put_u64(history.made_at);
         bytes.put_u32(history.removed.len() as u32);
         history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
@@ -262,12 +264,12 @@ fn get_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 fn get_notes(rest: &mut &[u8]) -> Option<Notes> {
-    let flags = rest.try_get_u8().ok().filter(|flags| *flags <= 3)?;
+    let flags = rest.try_get_u8().ok().filter(|flags| *flags < 8)?;
     let made_at = rest.try_get_u64().ok()?;
     let count = rest.try_get_u32().ok()?;
     let removed = (0..count).map(|_| rest.try_get_u64().ok()).collect::<Option<Vec<_>>>();
     let removed = removed.filter(|hashes| hashes.is_sorted_by(|a, b| a < b))?.into_iter().collect();
-    let history = History { made_at, removed };
+    let history = History { made_at, is_tied: flags & 4 != 0, removed };
     Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history })
 }
 

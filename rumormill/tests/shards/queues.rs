@@ -61,6 +61,25 @@ async fn a_short_slowdown_of_a_key_gets_no_call_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_short_slowdown_of_a_key_that_is_never_idle_gets_no_call_refused() {
+    let node = Cluster::new(seed(1)).start("a").await.unwrap();
+    let lists = node.shards::<u64>(placement(), async |_key| Ok(0)).unwrap();
+    node.synced().await;
+    let began = Instant::now();
+    let push = async move |_: &mut u64, Push(_)| {
+        wait(if began.elapsed().as_secs() == 5 { SECOND * 3 / 10 } else { SECOND / 100 }).await;
+        Ok(0)
+    };
+    lists.serve(push).unwrap();
+    let caller = |lists: Shards<u64>| async move {
+        while began.elapsed() < 8 * SECOND {
+            lists.call("k", Push(0)).await.unwrap();
+        }
+    };
+    (0..64).map(|_| caller(lists.clone())).collect::<JoinSet<_>>().join_all().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_key_whose_handlers_take_a_third_of_the_timeout_goes_on_serving() {
     let (_cluster, _, client) = filled(&["a"]).await;
     let mut calls = JoinSet::new();
@@ -169,8 +188,8 @@ async fn no_call_fails_when_a_drained_holder_is_switched_off() {
 async fn busy_partitions_take_calls_while_they_wait_for_a_batch_on_a_slow_link() {
     let mut cluster = Cluster::new(seed(1));
     let hold = |node: &Node| {
-        let load = async |_key| Ok("x".repeat(250_000));
-        let texts = node.shards::<String>(placement(), load).unwrap();
+        let load = async |_key| Ok("x".repeat(125_000));
+        let texts = node.shards::<String>(placement().partitions(256), load).unwrap();
         let push = async |text: &mut String, Push(_)| {
             wait(SECOND * 3 / 5).await;
             Ok(text.len())
@@ -189,12 +208,12 @@ async fn busy_partitions_take_calls_while_they_wait_for_a_batch_on_a_slow_link()
             cluster.set_bandwidth("a", 1_000_000.try_into().ok());
             cluster.node("a").state().set_readiness(Readiness::Draining).unwrap();
         }
-        for key in keys() {
-            calls.spawn(sender.call(key, Push(0)).into_future());
+        for key in 0..200 {
+            calls.spawn(sender.call(key.to_string(), Push(0)).into_future());
         }
         wait(SECOND).await;
     }
     let errors = Vec::from_iter(calls.join_all().await.into_iter().filter_map(Result::err));
     assert!(errors.is_empty(), "{} calls have failed: {}", errors.len(), errors[0]);
-    assert_eq!(receiver.unwrap().stats().keys, 100);
+    assert_eq!(receiver.unwrap().stats().keys, 200);
 }

@@ -114,6 +114,65 @@ async fn what_the_smaller_side_of_a_split_has_loaded_replaces_no_value_of_the_ma
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_holder_that_is_cut_off_alone_does_not_count_silent_members_for_its_side() {
+    for seed in (1..=quick_or_full(3, 6)).map(seed) {
+        let mut cluster = Cluster::new(seed);
+        let mut holders = Vec::new();
+        for name in ["a", "b", "c", "x", "y", "z"] {
+            let node = cluster.start_with(name, |node| node.preset(Preset::Lan)).await.unwrap();
+            holders.extend((name < "x").then(|| hold(&node, placement())));
+        }
+        cluster.converged().await;
+        for key in keys().take(30) {
+            holders[0].call(key, Push(1)).await.unwrap();
+        }
+        cluster.partition(&["c"]);
+        for _ in 0..50 {
+            for key in keys().take(30) {
+                tokio::spawn(holders[2].call(key, Ask::Read).timeout(SECOND).into_future());
+            }
+            wait(SECOND).await;
+        }
+        cluster.heal();
+        cluster.converged().await;
+        for key in keys().take(30) {
+            assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![1]), "{key}, seed {seed}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_even_split_a_holder_keeps_the_keys_that_it_has_gone_on_serving() {
+    let mut cluster = Cluster::new(seed(1));
+    let mut holders = Vec::new();
+    for name in ["a", "b"] {
+        let node = cluster.start_with(name, |node| node.preset(Preset::Lan)).await.unwrap();
+        holders.push(hold(&node, placement()));
+    }
+    cluster.converged().await;
+    for key in keys() {
+        holders[0].call(key, Push(1)).await.unwrap();
+    }
+    let of_b = keys_of(&holders[1]).await;
+    let (used, idle) = of_b.split_at(of_b.len() / 2);
+    cluster.partition(&["b"]);
+    wait(40 * SECOND).await;
+    for key in &of_b {
+        holders[0].call(key, Push(2)).await.unwrap();
+    }
+    for key in used {
+        holders[1].call(key, Ask::Read).await.unwrap();
+    }
+    cluster.heal();
+    cluster.converged().await;
+    for (keys, expected) in [(used, 1), (idle, 2)] {
+        for key in keys {
+            assert_eq!(holders[0].call(key, Ask::Read).await, Ok(vec![expected]), "{key}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_returning_holder_with_a_store_serves_no_old_value() {
     for absence in [Absence::Paused, Absence::CutOff] {
         let store = Store::default();
