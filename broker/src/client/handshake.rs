@@ -45,15 +45,33 @@ pub(super) async fn connect_any(
         brokers = found.brokers.into_iter().map(|(broker, addr)| (Some(broker), addr)).collect();
     }
     let mut failed = Vec::new();
-    for (broker, addr) in brokers {
+    for (index, (broker, addr)) in brokers.iter().cloned().enumerate() {
         let expect_broker = config.expect_broker.or(broker);
         let config = ClientConfig { expect_broker, ..config.clone() };
         match connect(registry, &addr, &config, member).await {
+            Ok(_) if is_overtaken(&config, broker, &brokers[index + 1..]).await => {
+                tracing::debug!(%addr, "a broker has restarted, so the others are tried first");
+            }
             Ok(established) => return Ok(established),
             Err(error) => failed.push((addr, error)),
         }
     }
     Err(if failed.is_empty() { ConnectError::NoAddress } else { ConnectError::Nobody(failed) })
+}
+
+/// Returns whether one of the `later` brokers comes before this one by now. The node may have learnt of a
+/// restart during the handshake, and all further clients then follow the new order.
+async fn is_overtaken(
+    config: &ClientConfig,
+    broker: Option<NodeId>,
+    later: &[(Option<NodeId>, Addr)],
+) -> bool {
+    let rivals: Vec<_> = later.iter().map(|(node, _)| *node).filter(|it| *it != broker).collect();
+    let Some(membership) = config.membership.as_ref().filter(|_| !rivals.is_empty()) else {
+        return false;
+    };
+    let order = membership.find().await.brokers.into_iter().map(|(node, _)| Some(node));
+    order.take_while(|node| *node != broker).any(|node| rivals.contains(&node))
 }
 
 /// Dials an address and performs the handshake. Cancel-safe: a conn that was opened is closed.
