@@ -45,9 +45,9 @@ pub struct Info {
     /// handshake was done. Then [`proof`](Self::proof) is `None`: that the peer is still the one with
     /// which the session began is not certain yet.
     pub early: bool,
-    /// Whether the peer acts for a client that may be anywhere, so that [`remote`](Self::remote) does not show
-    /// where that is. The peer is a proxy that has sent the PROXY protocol or a forwarding header, or a
-    /// browser with the page of a site that the listener does not list by name.
+    /// Whether the peer may act for a client that is anywhere, so that [`remote`](Self::remote) does not show
+    /// where that is. That holds for a proxy that has sent the PROXY protocol, and for every conn that a
+    /// listener for browsers accepts, since it cannot recognize a proxy.
     pub forwarded: bool,
 }
 
