@@ -37,6 +37,7 @@ async fn watch_behind(rule: &str) {
     let _servers = [web().await, web().await];
     let mut watch = MemberWatch::new(&proxy, "role=web".parse().unwrap(), Instant::now());
     soon(async { while watch.next().await.unwrap().members.len() < 2 {} }).await;
+    conns_settled(&proxy).await;
 
     nft(&format!("add rule inet test output {rule}"));
     let all_refuse = Wait::within(Duration::from_secs(120)).until(|| {
@@ -55,6 +56,21 @@ async fn watch_behind(rule: &str) {
     assert!(list.is_err(), "{list:?}");
 }
 
+/// Joiners dial each other at once, and close the spare streams. A close just before the fault looks like a crash.
+async fn conns_settled(node: &Node) {
+    let mut last = (None, Instant::now());
+    let has_settled = || {
+        let links = node.endpoint().snapshot().links;
+        let counts = Some((links.verified, links.ended));
+        if counts != last.0 {
+            last = (counts, Instant::now());
+        }
+        last.1.elapsed() > 3 * node.operator().settings().gossip.probe_interval + SETTLE_TIME
+    };
+    Wait::within(Duration::from_secs(120)).until(has_settled).await;
+}
+
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 const SET_UP: &str = "export PATH=$PATH:/usr/sbin
     ip link set lo up
     nft 'add table inet test; add chain inet test output { type filter hook output priority 0; }'";
