@@ -82,10 +82,14 @@ async fn reply_to_all(client: &Client, args: &Args) -> Result<ExitCode> {
                 // A job that needs no reply is done once it has been read. In a pipe that is not known, so it
                 // is nacked. Unacked, such jobs would fill the window and hold up the requests.
                 let is_job = requests.routing() == Routing::Queue && request.reply_to().is_none();
-                block_in_place(|| output::line(text))?;
+                let stays = is_job && jobs != JobOutput::Direct;
+                // It comes back after each nack, and is printed only the first time.
+                if !stays || request.redelivered == 0 {
+                    block_in_place(|| output::line(text))?;
+                }
                 let has_replied = reply(client, args, &request).await;
                 remaining -= u64::from(has_replied);
-                if has_replied || is_job && jobs == JobOutput::Direct {
+                if has_replied || is_job && !stays {
                     requests.ack(&request);
                 } else {
                     requests.nack(&request);

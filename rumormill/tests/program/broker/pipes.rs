@@ -119,10 +119,9 @@ async fn reply_does_not_ack_a_job_that_it_has_only_written_to_a_pipe() {
     let queues = Queues::with(&["a"]);
     let mut reply = queues.start("reply", &[], Stdio::piped());
     let mut lines = BufReader::new(reply.0.stdout.take().expect("a pipe")).lines();
-    // The job is nacked, so it comes again.
-    for _ in 0..2 {
-        assert_eq!(lines.next().expect("a delivery").expect("text"), "a");
-    }
+    assert_eq!(lines.next().expect("a delivery").expect("text"), "a");
     let mut notes = BufReader::new(reply.0.stderr.take().expect("a pipe")).lines();
     assert!(notes.any(|note| note.expect("text").contains("send the output to a file")));
+    drop(reply);
+    assert_eq!(queues.take(1), ["a"]);
 }
