@@ -6,7 +6,6 @@ python3 broker_client.py unix:///run/b.sock sub TOPIC [COUNT]        of a queue,
 """
 
 import os
-import select
 import socket
 import stat
 import struct
