@@ -101,6 +101,12 @@ impl Clock {
         }
     }
 
+    /// Returns the time of day, by the clock of [`unix_seconds`](Self::unix_seconds). Unlike [`SystemTime::now`], it
+    /// follows the virtual time of a test.
+    pub fn system_time(&self) -> SystemTime {
+        UNIX_EPOCH + Duration::from_nanos(self.unix_nanos())
+    }
+
     /// Returns the nanoseconds since 1970, saturating in the year 2554.
     pub fn nanos(&self) -> u64 {
         clamped((self.epoch + self.anchored.elapsed()).as_nanos())

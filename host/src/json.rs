@@ -33,8 +33,8 @@ pub use event::{
 };
 pub use member::{AddressFailure, Member};
 pub use node::{
-    Incident, JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, ShardCounts, Source,
-    Status, TransportCounts,
+    Incident, JoinAttempt, MessageCounts, NodeInfo, Refusal, RoundTrips, ShardCounts, Singleton,
+    Source, Status, TransportCounts,
 };
 pub use process::{LastReload, Process, ReloadOutcome};
 pub use route_facts::{FindingKind, FindingsOutcome, RouteFault};

@@ -90,6 +90,7 @@ pub use status_events::{StatusEvents, Tags};
 /// | see the members | [`watch_members`](Self::watch_members), [`state`](Self::state), [`select`](Self::select) |
 /// | spread work over the members | [`owners`](Self::owners) |
 /// | keep state for each key, across restarts | [`shards`](#method.shards) |
+/// | run a task on one member | [`singleton`](#method.singleton) |
 /// | send to all members | [`topic`](Self::topic) |
 /// | reload the configuration, or invite and remove members | [`operator`](Self::operator) |
 ///

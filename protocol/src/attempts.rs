@@ -3,16 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_codec::LimitedCodec;
+use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use crate::{
     call::EncodedCall,
     caller::Caller,
-    error::{CallError, Failure},
+    error::{CallError, Error, Failure},
+    items::{Items, PendingItems, StreamCall},
     protocols::Protocols,
     service_client::Queueing,
-    typed::Call,
     wire::{Request, RequestKind},
 };
 
@@ -28,19 +31,21 @@ pub struct Attempts {
 #[doc(hidden)]
 impl Protocols {
     /// Prepares a call of the protocol `name`. Its body is what `put_prefix` appends, and then the encoded request.
-    pub fn attempts<C: Call>(
+    pub fn attempts(
         &self,
         name: String,
         put_prefix: impl FnOnce(&mut Vec<u8>),
-        request: &C,
+        request: &(impl Serialize + DeserializeOwned),
+        codec: LimitedCodec,
+        compression: Compression,
     ) -> Attempts {
         let mut bytes = Request::head(RequestKind::Call, name.as_bytes(), USUAL_BODY_LEN);
         let body_start = bytes.len();
         put_prefix(&mut bytes);
-        let encoded = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).encode(request, bytes);
+        let encoded = codec.encode(request, bytes);
         let request = encoded.map_err(Failure::of_unencodable_request);
         let mut call = EncodedCall::new(Arc::clone(&self.0), name.into(), request, (Ok, Ok));
-        call.compression = C::COMPRESSION;
+        call.compression = compression;
         Attempts { call, body_start }
     }
 
@@ -98,11 +103,27 @@ impl Attempts {
         first_byte: u8,
         deadline: Instant,
     ) -> impl Future<Output = Result<Bytes, CallError>> {
-        let mut request = self.call.request.clone();
-        if let Ok(request) = &mut request {
-            request[self.body_start] = first_byte;
-        }
-        self.call.attempt(to, Queueing::Allowed, request, deadline)
+        self.call.attempt(to, Queueing::Allowed, self.request(first_byte), deadline)
+    }
+
+    /// Makes one attempt as a call for a stream of items, and returns those with the head that precedes them.
+    pub async fn open<C: StreamCall>(
+        &self,
+        to: NodeId,
+        first_byte: u8,
+        deadline: Instant,
+    ) -> Result<(Bytes, Items<C::Item, C::Error>), Error> {
+        let mut open = Protocols(self.call.dispatcher.clone()).open(to, self.name());
+        open.metadata = Ok(self.call.metadata.clone());
+        open.limit.inherited = Some(deadline);
+        let body = self.request(first_byte).map(|mut request| request.split_off(self.body_start));
+        PendingItems::new(open, body, (Ok, Ok)).routed::<C>().await
+    }
+
+    fn request(&self, first_byte: u8) -> Result<Vec<u8>, Failure> {
+        let mut request = self.call.request.clone()?;
+        request[self.body_start] = first_byte;
+        Ok(request)
     }
 }
 

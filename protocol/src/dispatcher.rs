@@ -84,6 +84,8 @@ pub(crate) struct Served {
     pub(crate) handler: Handler,
     /// Whether a stream opens only when its handler accepts it.
     pub(crate) handler_accepts: bool,
+    /// Whether a leave of this node waits for its streams.
+    pub(crate) delays_leave: bool,
     pub(crate) compression: Compression,
 }
 
@@ -359,7 +361,7 @@ impl Dispatcher {
     ) -> Result<Admitted, Bytes> {
         self.refusal(served, from.node, metadata).map_or(Ok(()), Err)?;
         let id = id.ok_or_else(|| Status::InvalidRequest.encode())?;
-        let tracked = self.track_stream(&served.name);
+        let tracked = served.delays_leave.then(|| self.track_stream(&served.name)).flatten();
         if tracked.as_ref().is_some_and(|tracked| !tracked.is_awaited) && from.node != self.node {
             return Err(Status::Busy.with_body(LEAVING));
         }

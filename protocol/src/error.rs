@@ -67,6 +67,10 @@ pub enum ErrorKind {
     /// for failed and has dropped the handler. The handler may have run.
     #[error("the request was not acked, its reply was lost, or its handler was dropped")]
     Lost,
+    /// A stream from a shard's key has ended, since the key has moved, was removed or will be loaded again. The items
+    /// before this error are valid. Open the stream again to go on.
+    #[error("the key has moved, was removed or will be loaded again; open the stream again")]
+    Moved,
     /// No ready member has matched the service, or has owned the key, until the deadline. Or the cluster does not
     /// admit this node. Nothing was sent.
     #[error("no member was ready for it in time; check the members' tags and readiness")]
@@ -254,6 +258,7 @@ impl ErrorKind {
             Self::InvalidReply => "invalid_reply",
             Self::InvalidRequest => "invalid_request",
             Self::Lost => "lost",
+            Self::Moved => "moved",
             Self::NoMember => "no_member",
             Self::NotSaved => "not_saved",
             Self::NotSent => "not_sent",
@@ -277,6 +282,7 @@ impl ErrorKind {
             Status::Busy => Self::Busy,
             Status::Denied => Self::Denied,
             Status::InvalidRequest => Self::InvalidRequest,
+            Status::Moved => Self::Moved,
             Status::Panicked => Self::Panicked,
             Status::Unavailable => Self::Unavailable,
             Status::UnknownProtocol => Self::UnknownProtocol,

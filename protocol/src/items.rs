@@ -73,5 +73,13 @@ pub trait StreamCall: Serialize + DeserializeOwned + Send + 'static {
     }
 }
 
+/// How a stream has found its handler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Routing {
+    Direct,
+    /// It has followed a shard's key, and ends with [`Moved`](crate::ErrorKind::Moved) when that is gone.
+    ByKey,
+}
+
 /// A longer request is not sent, or else refused. Each open stream may hold one while it arrives.
 const MAX_REQUEST: usize = 1 << 20;

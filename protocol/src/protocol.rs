@@ -37,6 +37,7 @@ pub struct Protocol {
     is_reserved: bool,
     pub(crate) is_replacing: bool,
     handler_accepts: bool,
+    pub(crate) delays_leave: bool,
     compression: Compression,
 }
 
@@ -240,6 +241,7 @@ impl Protocol {
             allow,
             handler,
             handler_accepts: self.handler_accepts,
+            delays_leave: self.delays_leave,
             compression: self.compression,
         };
         // The state of a replaced handler is dropped without the lock.
@@ -274,6 +276,7 @@ impl Protocol {
             is_reserved: false,
             is_replacing: false,
             handler_accepts: false,
+            delays_leave: true,
             compression: Compression::Off,
         }
     }

@@ -83,7 +83,7 @@ pub struct CallStats {
 impl ProtocolStats {
     pub(crate) fn count(&mut self, status: Status) {
         *match status {
-            Status::Ok => &mut self.ok,
+            Status::Ok | Status::Moved => &mut self.ok,
             Status::Failed | Status::Aborted => &mut self.failed,
             Status::Panicked => &mut self.panicked,
             Status::Busy | Status::UnknownProtocol => &mut self.busy,

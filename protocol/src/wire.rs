@@ -53,6 +53,8 @@ pub(crate) enum Status {
     Unavailable = 9,
     /// Only to a node with the feature `COMPRESSION`. The body expands to another status and its body.
     Compressed = 10,
+    /// Only on a stream of items from a shard's key: the value that the handler has read is gone.
+    Moved = 11,
 }
 
 /// A message that expects no reply.
@@ -353,7 +355,7 @@ const BLOCKED: u8 = 2;
 const NO_ACK: u8 = 4;
 const IDLE: u8 = 8;
 
-const STATUSES: [Status; 11] = [
+const STATUSES: [Status; 12] = [
     Status::Ok,
     Status::Failed,
     Status::UnknownProtocol,
@@ -365,6 +367,7 @@ const STATUSES: [Status; 11] = [
     Status::Aborted,
     Status::Unavailable,
     Status::Compressed,
+    Status::Moved,
 ];
 
 #[cfg(test)]

@@ -7,9 +7,13 @@ mod operators;
 mod programs;
 mod queues;
 mod returns;
+mod rooms;
 mod saving;
+mod singletons;
 mod store;
 mod stored_histories;
+mod streams;
+mod timers;
 
 use std::{
     collections::BTreeMap,

@@ -5,9 +5,13 @@ use std::{fmt, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_endpoint::Retry;
 use rumormill_primitives::task::Boxed;
-use rumormill_protocol::{Attempts, Call, CallError, Caller, Error, ErrorKind, Protocols};
+use rumormill_protocol::{
+    Attempts, Call, CallError, Caller, Compression, Error, ErrorKind, Items, LimitedCodec,
+    Protocols, StreamCall,
+};
 use rumormill_state::{Owners, Placement, Selector};
 use rumormill_transport_api::{NodeId, excerpt};
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
@@ -45,6 +49,10 @@ pub struct ShardCall<C> {
     call: PhantomData<fn() -> C>,
 }
 
+/// A stream from a key, which is opened when this is awaited. Dropping the future cancels it.
+#[must_use = "a stream is opened when this is awaited"]
+pub struct ShardStreamCall<C>(ShardCall<C>);
+
 /// The result of a call that has reached its end.
 type Outcome<C> = Result<<C as Call>::Reply, CallError<<C as Call>::Error>>;
 
@@ -77,10 +85,36 @@ impl ShardClient {
     /// idempotent. If `load` fails, the call fails with [`Unavailable`](ErrorKind::Unavailable), and if `save`
     /// does, with [`NotSaved`](ErrorKind::NotSaved).
     pub fn call<C: Call>(&self, key: impl AsRef<str>, request: C) -> ShardCall<C> {
-        let key = key.as_ref();
+        let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
+        self.prepare(C::NAME, key.as_ref(), &request, codec, C::COMPRESSION)
+    }
+
+    /// Opens a stream of items from a key, at the member that holds it.
+    ///
+    /// The opening follows the key as a call does, and is repeated if the holder fails meanwhile. When the key moves, is
+    /// removed or has to be loaded again, the stream ends with [`Moved`](ErrorKind::Moved). That also happens if its
+    /// holder crashes.
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        key: impl AsRef<str>,
+        request: C,
+    ) -> ShardStreamCall<C> {
+        let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
+        ShardStreamCall(self.prepare(C::NAME, key.as_ref(), &request, codec, Compression::Off))
+    }
+
+    fn prepare<C: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        key: &str,
+        request: &C,
+        codec: LimitedCodec,
+        compression: Compression,
+    ) -> ShardCall<C> {
         let head = CallHead { is_lost: false, key };
-        let name = protocol_name::<C>(&self.0.name);
-        let attempts = self.0.protocols.attempts(name, |bytes| head.put(bytes), &request);
+        let name = protocol_name(name, &self.0.name);
+        let put_head = |bytes: &mut _| head.put(bytes);
+        let attempts = self.0.protocols.attempts(name, put_head, request, codec, compression);
         ShardCall { client: self.clone(), key: key.into(), attempts, call: PhantomData }
     }
 
@@ -89,7 +123,7 @@ impl ShardClient {
     }
 }
 
-impl<C: Call> ShardCall<C> {
+impl<C> ShardCall<C> {
     /// Sets how long the call may take with all its attempts; 10 s by default, and a day at most.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.attempts.set_timeout(timeout);
@@ -109,7 +143,16 @@ impl<C: Call> ShardCall<C> {
         self
     }
 
-    async fn follow_key(&self, deadline: Instant) -> Outcome<C> {
+    /// Makes attempts until one has reached the holder. Each gets its member, and whether hints have led nowhere.
+    async fn follow_key<T, E, A>(
+        &self,
+        deadline: Instant,
+        attempt: impl Fn(NodeId, bool) -> A,
+    ) -> Result<T, E>
+    where
+        A: Future<Output = Result<Result<T, E>, Miss>>,
+        E: From<Error>,
+    {
         let client = &*self.client.0;
         let name = self.attempts.name();
         let own_error = |kind, reason: &str| Error::with_reason(kind, client.own, name, reason);
@@ -131,9 +174,7 @@ impl<C: Call> ShardCall<C> {
             // A call to a failed member would wait for its dial, even after the key has got another owner. And one
             // without the tag is about to end or has restarted, so a call to it could fail as if it had run.
             while let Some(to) = next.take().filter(|to| client.owners.has_tag(*to, &client.tag)) {
-                let reply = self.attempts.send(to, is_lost.into(), deadline).await;
-                let error = |kind, reason: &str| Error::with_reason(kind, to, name, reason);
-                match decode::<C>(reply, &self.key, error) {
+                match attempt(to, is_lost).await {
                     Ok(outcome) => return outcome,
                     Err(Miss::NotHere(hint)) => {
                         tried.push(to);
@@ -167,6 +208,23 @@ impl<C: Call> ShardCall<C> {
     }
 }
 
+impl<C> ShardStreamCall<C> {
+    /// Sets how long it may take until the handler begins; 10 s by default. The items have no deadline.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self(self.0.timeout(timeout))
+    }
+
+    /// Adds a pair to the metadata, as [`ShardCall::metadata`] does.
+    pub fn metadata(self, key: &str, value: &str) -> Self {
+        Self(self.0.metadata(key, value))
+    }
+
+    /// Opens the stream on behalf of the call that a handler serves, as [`ShardCall::inherit`] does.
+    pub fn inherit(self, caller: Caller) -> Self {
+        Self(self.0.inherit(caller))
+    }
+}
+
 /// Returns the placement's selector, with the tag by which members announce shards of so many partitions.
 pub(crate) fn selector(placement: &Placement) -> Result<Selector, ShardsError> {
     let name = placement.name();
@@ -180,16 +238,18 @@ pub(crate) fn selector(placement: &Placement) -> Result<Selector, ShardsError> {
     Ok(placement.selector().with_tag(&tag(name), &placement.partition_count().to_string()))
 }
 
-pub(crate) fn protocol_name<C: Call>(placement: &str) -> String {
-    [C::NAME, "@", placement].concat()
+pub(crate) fn protocol_name(call: &str, placement: &str) -> String {
+    [call, "@", placement].concat()
 }
 
 /// Whether the member is leaving, gone or still starting, and repeating the call is safe.
-fn may_repeat<C: Call>(error: &Error) -> bool {
+fn may_repeat(error: &Error, is_idempotent: bool) -> bool {
     match error.kind() {
         ErrorKind::Busy => error.is_leaving(),
         ErrorKind::NotSent | ErrorKind::UnknownProtocol | ErrorKind::Unreachable => true,
-        ErrorKind::Lost | ErrorKind::PeerGone | ErrorKind::PeerRestarted => C::IDEMPOTENT,
+        ErrorKind::Lost | ErrorKind::PeerGone | ErrorKind::PeerRestarted | ErrorKind::Reset => {
+            is_idempotent
+        }
         _ => false,
     }
 }
@@ -200,11 +260,10 @@ fn decode<C: Call>(
     error: impl Fn(ErrorKind, &str) -> Error,
 ) -> Result<Outcome<C>, Miss> {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
-    let fail = |kind, what: &str, why: &dyn fmt::Display| {
-        CallError::Other(error(kind, &format!("{what}: {why}")))
+    let undecodable = |why: &dyn fmt::Display| {
+        let reason = format!("the reply cannot be decoded: {why}");
+        CallError::Other(error(ErrorKind::InvalidReply, &reason))
     };
-    let undecodable =
-        |why: &dyn fmt::Display| fail(ErrorKind::InvalidReply, "the reply cannot be decoded", why);
     let reply = match reply {
         Ok(reply) => reply,
         Err(CallError::Failed(bytes)) => {
@@ -212,15 +271,32 @@ fn decode<C: Call>(
                 .decode(&bytes)
                 .map_or_else(|why| undecodable(&why), CallError::Failed)));
         }
-        Err(CallError::Other(error)) if may_repeat::<C>(&error) => return Err(Miss::Gone(error)),
+        Err(CallError::Other(error)) if may_repeat(&error, C::IDEMPOTENT) => {
+            return Err(Miss::Gone(error));
+        }
         Err(CallError::Other(error)) => return Ok(Err(error.into())),
         Err(other) => return Ok(Err(undecodable(&format_args!("{other:?}")))),
     };
-    let Some((status, body)) = Status::decode(&reply) else {
-        return Ok(Err(undecodable(&"its status is unknown")));
+    Ok(match body_of(&reply, key, &error)? {
+        Ok(body) => codec.decode(body).map_err(|why| undecodable(&why)),
+        Err(refusal) => Err(refusal.into()),
+    })
+}
+
+/// Returns what follows the status of a reply, or the error with which the holder has refused the request.
+fn body_of<'a>(
+    reply: &'a [u8],
+    key: &str,
+    error: impl Fn(ErrorKind, &str) -> Error,
+) -> Result<Result<&'a [u8], Error>, Miss> {
+    let Some((status, body)) = Status::decode(reply) else {
+        return Ok(Err(error(
+            ErrorKind::InvalidReply,
+            "the reply cannot be decoded: its status is unknown",
+        )));
     };
     let (kind, what) = match status {
-        Status::Replied => return Ok(codec.decode(body).map_err(|why| undecodable(&why))),
+        Status::Replied => return Ok(Ok(body)),
         Status::NotHere => return Err(Miss::NotHere(body.try_into().ok().map(NodeId))),
         Status::LoadFailed => (ErrorKind::Unavailable, "cannot be loaded"),
         Status::InvalidRequest => (ErrorKind::InvalidRequest, "cannot decode the request"),
@@ -228,8 +304,8 @@ fn decode<C: Call>(
         Status::Busy => (ErrorKind::Busy, "is busy"),
         Status::NotSaved => (ErrorKind::NotSaved, "cannot be saved"),
     };
-    let what = format!("the key '{}' {what}", excerpt(key));
-    Ok(Err(fail(kind, &what, &String::from_utf8_lossy(body))))
+    let reason = format!("the key '{}' {what}: {}", excerpt(key), String::from_utf8_lossy(body));
+    Ok(Err(error(kind, &reason)))
 }
 
 impl<C: Call> IntoFuture for ShardCall<C> {
@@ -238,7 +314,39 @@ impl<C: Call> IntoFuture for ShardCall<C> {
 
     fn into_future(self) -> Self::IntoFuture {
         let deadline = self.attempts.deadline();
-        Box::pin(async move { self.attempts.count(pin!(self.follow_key(deadline))).await })
+        Box::pin(async move {
+            let Self { attempts, key, .. } = &self;
+            let attempt = |to, is_lost: bool| async move {
+                let reply = attempts.send(to, is_lost.into(), deadline).await;
+                let error =
+                    |kind, reason: &str| Error::with_reason(kind, to, attempts.name(), reason);
+                decode::<C>(reply, key, error)
+            };
+            attempts.count(pin!(self.follow_key(deadline, attempt))).await
+        })
+    }
+}
+
+impl<C: StreamCall> IntoFuture for ShardStreamCall<C> {
+    type Output = Result<Items<C::Item, C::Error>, Error>;
+    type IntoFuture = Boxed<Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let deadline = self.0.attempts.deadline();
+        Box::pin(async move {
+            let ShardCall { attempts, key, .. } = &self.0;
+            let attempt = |to, is_lost: bool| async move {
+                let error =
+                    |kind, reason: &str| Error::with_reason(kind, to, attempts.name(), reason);
+                match attempts.open::<C>(to, is_lost.into(), deadline).await {
+                    Ok((head, items)) => Ok(body_of(&head, key, error)?.map(|_| items)),
+                    // Any stream can end with its holder, so a handler has to bear being started again.
+                    Err(error) if may_repeat(&error, true) => Err(Miss::Gone(error)),
+                    Err(error) => Ok(Err(error)),
+                }
+            };
+            self.0.follow_key(deadline, attempt).await
+        })
     }
 }
 
@@ -251,6 +359,12 @@ impl fmt::Debug for ShardClient {
 impl<C: Call> fmt::Debug for ShardCall<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ShardCall").field(&C::NAME).field(&self.key).finish()
+    }
+}
+
+impl<C: StreamCall> fmt::Debug for ShardStreamCall<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ShardStreamCall").field(&C::NAME).field(&self.0.key).finish()
     }
 }
 

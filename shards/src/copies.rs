@@ -67,6 +67,7 @@ pub(crate) async fn take_over<T>(
         // The token that this member has suspected is found.
         let tokens = &mut holder.table.lock().tokens;
         contested.into_iter().for_each(|partition| tokens.set_doubted(partition, false));
+        holder.changed.notify_waiters();
     }
     taken
 }
@@ -87,6 +88,7 @@ fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
         None => partition.history.restart(holder.now_ms()),
     }
     table.tokens.set_doubted(offered.partition, is_doubted);
+    table.schedule_all(offered.partition);
     if is_doubted {
         holder.doubts.notify_one();
     }
@@ -120,6 +122,9 @@ fn contest<T>(
     }
     keys.extend(offered.keys.into_iter().map(|(key, value)| (key.into(), Some(value))));
     for (key, offered) in keys {
+        if offered.as_ref().is_some_and(|value| table.has_timer(value)) {
+            table.load_for_timer(number, &key);
+        }
         let lease = Lease::entered(holder, table, number, &key);
         // Without a majority, a copy that has stayed in use is not outdated.
         let idle_time = lease.cell.state.lock().value_idle_time();
@@ -142,6 +147,7 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
         let key = &*lease.cell.key;
         let partition = lease.partition as usize;
         let is_removed = holder.table.lock().partitions[partition].history.has_removed(key);
+        lease.cell.state.lock().end_streams();
         let own = lease.cell.state.lock().lend();
         let is_double = own.is_some() && offered.is_some();
         let (kept, loser) = match (own, offered, &merge) {

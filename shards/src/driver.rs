@@ -29,6 +29,7 @@ use crate::{
     receiver, search,
     shards::{Load, Shards, Value},
     store,
+    timers::Timers,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
     wire::Version,
@@ -119,7 +120,14 @@ impl<T: Value> Hosted for Holder<T> {
     fn stats(&self) -> Stats {
         let table = self.table.lock();
         let keys = table.partitions.iter().map(|partition| partition.keys.len()).sum();
-        Stats { keys, partitions: table.tokens.count(), ..table.stats.clone() }
+        let timers = table.timers.as_ref().map_or(0, Timers::len);
+        let mut stats =
+            Stats { keys, partitions: table.tokens.count(), timers, ..table.stats.clone() };
+        drop(table);
+        if let Some(singleton) = &mut stats.singleton {
+            singleton.owner = self.owners.current().partition_owners(0).first().copied();
+        }
+        stats
     }
 
     fn is_settled(&self) -> bool {
@@ -241,6 +249,9 @@ async fn report_losses<T: Value>(holder: Arc<Holder<T>>) {
             continue;
         }
         last_lost = Some((member.id(), member.epoch()));
+        if holder.table.lock().stats.singleton.is_some() {
+            continue;
+        }
         let has_store = holder.table.lock().save.is_some();
         let outcome = if has_store { "" } else { "are lost and " };
         warn!(

@@ -19,6 +19,7 @@ use crate::{
     key::{Found, Lease},
     store::{Round, Saved},
     tokens::Access,
+    waits::Latch,
 };
 
 /// The value of a key, to which it dereferences.
@@ -37,6 +38,8 @@ pub struct Entry<T> {
     reply: Option<oneshot::Sender<Saved>>,
     /// Limits the saves of the visit that has returned this.
     visit_saves: Option<Arc<Semaphore>>,
+    /// Gives the stream whose handler has this the end of the value.
+    on_release: Option<oneshot::Sender<Arc<Latch>>>,
 }
 
 /// The keys that a member holds, one at a time. [`Shards::visit`](crate::Shards::visit) returns it.
@@ -64,7 +67,24 @@ impl<T> Entry<T> {
         let value = lease.cell.state.lock().lend();
         let (reply, saved) = has_store.then(oneshot::channel).unzip();
         let lease = Some(lease);
-        (Self { value, is_changed: false, lease, began, call, reply, visit_saves: None }, saved)
+        let entry = Self {
+            value,
+            is_changed: false,
+            lease,
+            began,
+            call,
+            reply,
+            visit_saves: None,
+            on_release: None,
+        };
+        (entry, saved)
+    }
+
+    /// Returns a receiver for the end of the value. It gets that when this is dropped, unless the key is removed.
+    pub(crate) fn on_release(&mut self) -> oneshot::Receiver<Arc<Latch>> {
+        let (sender, receiver) = oneshot::channel();
+        self.on_release = Some(sender);
+        receiver
     }
 
     /// The key.
@@ -72,7 +92,7 @@ impl<T> Entry<T> {
         &self.lease.as_ref().expect(HAS_LEASE).cell.key
     }
 
-    /// The call for which a handler has got this; `None` in a [`Visit`].
+    /// The call for which a handler has got this; `None` for a timer and in a [`Visit`].
     pub fn caller(&self) -> Option<Caller> {
         self.call.map(|(caller, _)| caller)
     }
@@ -96,6 +116,9 @@ impl<T> Drop for Entry<T> {
         }
         let mut state = cell.state.lock();
         state.put_back(self.value.take());
+        if let Some(stream) = self.on_release.take().filter(|_| !is_removed) {
+            drop(stream.send(state.streams.get_or_insert_with(|| Latch::new().into()).clone()));
+        }
         // Only a visit gets such a value. A round would drop it if its one save fails, so it stays inherited.
         let stays_inherited = state.is_inherited() && !is_removed;
         state.is_changed |= self.is_changed;

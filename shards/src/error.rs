@@ -11,7 +11,9 @@ pub enum ShardsError {
     #[error("the node cannot announce its shards")]
     Announce(#[from] StateError),
     /// The node holds shards with this name already.
-    #[error("the node has shards of the placement '{name}' already; clone those")]
+    #[error(
+        "the node has shards or a singleton named '{name}' already; clone those shards, or choose another name"
+    )]
     Duplicate {
         /// The name of the placement.
         name: Box<str>,
@@ -28,6 +30,12 @@ pub enum ShardsError {
     /// The placement has several owners for each key.
     #[error("a key of shards has one holder; remove replicas from the placement")]
     Replicas,
+    /// The keys have a timer already.
+    #[error("the keys of '{name}' have a timer already; let it return the earliest of their times")]
+    SecondTimer {
+        /// The name of the placement.
+        name: Box<str>,
+    },
 }
 
 rumormill_primitives::readable_debug!(ShardsError);

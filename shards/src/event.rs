@@ -3,6 +3,8 @@
 use rumormill_primitives::Histogram;
 use rumormill_transport_api::NodeId;
 
+use crate::singleton::SingletonStats;
+
 /// State that shards could not keep: see [`Shards::on_event`](crate::Shards::on_event).
 #[derive(Debug)]
 #[non_exhaustive]
@@ -48,4 +50,11 @@ pub struct Stats {
     pub failed_saves: u64,
     /// The idle keys that it has dropped.
     pub evictions: u64,
+    /// The timers that wait.
+    pub timers: usize,
+    /// How often the handler of a timer has begun.
+    pub fired_timers: u64,
+    /// Only if the placement is that of a singleton.
+    #[doc(hidden)]
+    pub singleton: Option<SingletonStats>,
 }

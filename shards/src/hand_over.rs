@@ -179,7 +179,11 @@ impl<T: Value> Sender<'_, T> {
             };
             match freeze {
                 Freeze::Frozen => self.encode(partition, &mut batch),
-                Freeze::Closing => _ = self.closing.insert(partition, now),
+                Freeze::Closing => {
+                    self.closing.insert(partition, now);
+                    // A singleton has to learn of this.
+                    holder.changed.notify_waiters();
+                }
                 Freeze::Unavailable => _ = self.postponed.insert(partition),
             }
             if batch.offer.len() >= BATCH_BYTES {
@@ -204,14 +208,21 @@ impl<T: Value> Sender<'_, T> {
         let table = self.holder.table.lock();
         let own = &table.partitions[partition as usize];
         let mut is_saved = table.save.is_some();
+        let mut awaited = Vec::new();
         let current = own.keys.values().filter(|cell| {
             let state = cell.state.lock();
             debug_assert!(!state.is_lent);
             is_saved &= !state.is_changed;
             // A key that is still loading stays behind.
-            state.value.is_some() && !state.is_outdated(own.era)
+            let is_current = state.value.is_some() && !state.is_outdated(own.era);
+            if !is_current && state.timer.is_set {
+                awaited.push(cell.key.clone());
+            }
+            is_current
         });
         let cells = Vec::from_iter(current.cloned());
+        // The receiver loads a saved key that comes without a value, so its timer is not lost.
+        awaited.retain(|_| is_saved && batch.version == Version::WithNotes);
         let is_doubted = table.tokens.is_doubted(partition);
         let notes = (batch.version == Version::WithNotes).then(|| Notes {
             is_saved,
@@ -221,7 +232,12 @@ impl<T: Value> Sender<'_, T> {
         let generation = table.tokens.generation(partition);
         drop(table);
         let start = batch.offer.len();
-        put_partition(&mut batch.offer, partition, generation, notes.as_ref(), cells.len());
+        let count = awaited.len() + cells.len();
+        put_partition(&mut batch.offer, partition, generation, notes.as_ref(), count);
+        for key in awaited {
+            put_bytes(&mut batch.offer, key.as_bytes());
+            put_bytes(&mut batch.offer, &[]);
+        }
         let encoded = cells.into_iter().try_fold(Vec::new(), |buffer, cell| {
             let state = cell.state.lock();
             let value = state.value.as_ref().expect("invariant: a frozen value has no user");

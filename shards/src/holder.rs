@@ -32,6 +32,7 @@ use crate::{
     event::{Event, Stats},
     history::History,
     key::{Cell, Lease},
+    timers::Timers,
     tokens::Tokens,
     waits::Latch,
 };
@@ -57,7 +58,7 @@ pub(crate) struct Holder<T> {
     pub(crate) merge: RwLock<Option<Arc<Merge<T>>>>,
     pub(crate) on_event: RwLock<Option<Arc<OnEvent<T>>>>,
     pub(crate) evict_after: watch::Sender<Option<Duration>>,
-    /// Notified when a partition arrives, is gone, or can be frozen, and when the owners change.
+    /// Notified when a partition arrives, is gone, closes, is doubted or can be frozen, and when the owners change.
     pub(crate) changed: Notify,
     /// Makes the member ask for the partitions that it owns and lacks.
     pub(crate) lacks: Notify,
@@ -80,6 +81,7 @@ pub(crate) struct Table<T> {
     pub(crate) tokens: Tokens,
     pub(crate) partitions: Vec<Partition<T>>,
     pub(crate) save: Option<Arc<SaveFn<T>>>,
+    pub(crate) timers: Option<Timers<T>>,
     /// What the calls in the queues of all keys count for.
     pub(crate) queued_bytes: usize,
     /// When the tasks of the node were last known to run.
@@ -141,6 +143,7 @@ impl<T> Holder<T> {
         table.tokens.doubt_all();
         (0..self.partitions).for_each(|partition| table.outdate(partition));
         self.doubts.notify_one();
+        self.changed.notify_waiters();
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -161,6 +164,7 @@ impl<T> Holder<T> {
     pub(crate) fn close(&self) {
         self.table.lock().tokens.close();
         self.closed.set();
+        self.changed.notify_waiters();
     }
 }
 
@@ -187,6 +191,7 @@ impl<T> Table<T> {
             tokens: Tokens::new(own, partitions),
             partitions: (0..partitions).map(empty).collect(),
             save: None,
+            timers: None,
             queued_bytes: 0,
             awake_at: Instant::now(),
             last_offer: 0,
@@ -199,18 +204,40 @@ impl<T> Table<T> {
         }
     }
 
-    /// Has the keys of a partition loaded again, if there is a store that another member may have written.
+    /// Returns the cell of a key, which is added without a value if there is none.
+    pub(crate) fn cell(&mut self, partition: u32, key: &str) -> Arc<Cell<T>> {
+        let keys = &mut self.partitions[partition as usize].keys;
+        keys.get(key).cloned().unwrap_or_else(|| {
+            let cell = Cell::new(key, None, false, 0);
+            keys.insert(cell.key.clone(), cell.clone());
+            cell
+        })
+    }
+
+    /// Ends the streams of a partition whose keys another member may have changed. If there is a store, the keys are
+    /// loaded again.
     pub(crate) fn outdate(&mut self, partition: u32) {
         let era = &mut self.partitions[partition as usize].era;
         *era = era.wrapping_add(self.save.is_some().into());
+        let cells = self.partitions[partition as usize].keys.values();
+        cells.for_each(|cell| cell.state.lock().end_streams());
+        self.schedule_all(partition);
     }
 
-    /// Takes all keys out of a partition. Their loads end, and their queued calls look for the new holder.
+    /// Takes all keys out of a partition. Their loads, timers and streams end, and their queued calls look for the new
+    /// holder.
     #[must_use = "the values have to be dropped without the lock"]
-    pub(crate) fn clear(&mut self, partition: u32) -> Keys<T> {
-        let partition = &mut self.partitions[partition as usize];
+    pub(crate) fn clear(&mut self, number: u32) -> Keys<T> {
+        let partition = &mut self.partitions[number as usize];
         partition.history.removed.clear();
-        partition.keys.values().for_each(|cell| cell.turn.close());
+        for cell in partition.keys.values() {
+            cell.turn.close();
+            let mut state = cell.state.lock();
+            state.end_streams();
+            if let Some(timers) = &mut self.timers {
+                timers.set(number, &cell.key, &mut state.timer, None);
+            }
+        }
         take(&mut partition.keys)
     }
 }

@@ -14,10 +14,12 @@ use crate::{
     holder::{Holder, Table},
     queue::{Queue, Queued},
     store::Round,
+    timers::Timer,
     tokens::Access,
+    waits::Latch,
 };
 
-/// A key in the table. One without a value stays there only while it has users.
+/// A key in the table. One without a value stays there only while it has users, or waits to be loaded for its timer.
 pub(crate) struct Cell<T> {
     pub(crate) key: Arc<str>,
     /// Its one permit goes to the users in their order. It is closed when the partition is gone.
@@ -37,6 +39,9 @@ pub(crate) struct State<T> {
     pub(crate) used_at: Instant,
     pub(crate) queue: Queue,
     pub(crate) round: Option<Box<Round>>,
+    pub(crate) timer: Timer,
+    /// Set when the value ends. Each stream that has read the value has a reference.
+    pub(crate) streams: Option<Arc<Latch>>,
 }
 
 /// A user of a key.
@@ -74,6 +79,8 @@ impl<T> Cell<T> {
             used_at: Instant::now(),
             queue: Queue::default(),
             round: None,
+            timer: Timer::default(),
+            streams: None,
         });
         Arc::new(Self { key: key.into(), turn: Semaphore::new(1), state })
     }
@@ -111,6 +118,19 @@ impl<T> State<T> {
     pub(crate) fn put_back(&mut self, value: Option<T>) {
         self.is_lent = false;
         self.value = value;
+        if self.value.is_none() {
+            self.end_streams();
+        }
+    }
+
+    /// Ends the streams of the key. That has to happen before the value is dropped, or they would seem complete.
+    pub(crate) fn end_streams(&mut self) {
+        self.streams.take().inspect(|ended| ended.set());
+    }
+
+    /// Whether a timer or a stream keeps the key in memory.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.timer.is_set || self.streams.as_ref().is_some_and(|it| Arc::strong_count(it) > 1)
     }
 }
 
@@ -158,6 +178,7 @@ impl<T> Lease<T> {
         let mut state = self.cell.state.lock();
         if state.is_outdated(era) {
             _outdated = state.value.take();
+            state.end_streams();
             state.era = era;
         }
         if state.value.is_none() {
@@ -173,13 +194,19 @@ impl<T> Lease<T> {
         }
     }
 
-    fn new(holder: &Arc<Holder<T>>, table: &mut Table<T>, partition: u32, key: &str) -> Self {
-        let keys = &mut table.partitions[partition as usize].keys;
-        let cell = keys.get(key).cloned().unwrap_or_else(|| {
-            let cell = Cell::new(key, None, false, 0);
-            keys.insert(cell.key.clone(), cell.clone());
-            cell
-        });
+    /// Whether earlier users have made changes that wait for their save.
+    pub(crate) fn has_round(&self) -> bool {
+        self.cell.state.lock().round.is_some()
+    }
+
+    /// Becomes a user of a key in a partition that takes calls here.
+    pub(crate) fn new(
+        holder: &Arc<Holder<T>>,
+        table: &mut Table<T>,
+        partition: u32,
+        key: &str,
+    ) -> Self {
+        let cell = table.cell(partition, key);
         cell.state.lock().users += 1;
         let has_turn = cell.turn.try_acquire().map(SemaphorePermit::forget).is_ok();
         Self { holder: holder.clone(), partition, cell, queued: None, has_turn, has_entered: false }
@@ -201,10 +228,14 @@ impl<T> Drop for Lease<T> {
             state.queue.remove(queued);
         }
         state.users -= 1;
+        // A user that was given the turn may end before it notices that.
+        if self.has_turn || state.users == 0 {
+            table.schedule(self.partition, &self.cell, &mut state);
+        }
         if state.users == 0 {
             state.queue = Queue::default();
             // If the partition has gone and returned, the table has another cell for this key.
-            if state.value.is_none() && !self.cell.turn.is_closed() {
+            if state.value.is_none() && !state.timer.is_set && !self.cell.turn.is_closed() {
                 table.partitions[self.partition as usize].keys.remove(&self.cell.key);
             }
         }

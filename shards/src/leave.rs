@@ -44,7 +44,12 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
         () = out_of_time => None,
     };
     holder.table.lock().tokens.close();
-    if holder.table.lock().save.is_some() {
+    holder.changed.notify_waiters();
+    let has_tasks = {
+        let table = holder.table.lock();
+        table.save.is_some() || table.stats.singleton.is_some()
+    };
+    if has_tasks {
         drop(timeout_at(deadline, holder.idle()).await);
     }
     // Counted first, since the program takes the keys as soon as the shards are closed.

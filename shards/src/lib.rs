@@ -31,8 +31,10 @@ mod client;
 mod entry;
 mod error;
 mod event;
+mod singleton;
 
 mod absences;
+mod calls;
 mod copies;
 mod driver;
 mod hand_over;
@@ -42,6 +44,8 @@ mod leave;
 mod receiver;
 mod search;
 mod store;
+mod streams;
+mod timers;
 mod waits;
 
 mod history;
@@ -49,12 +53,15 @@ mod queue;
 mod tokens;
 mod wire;
 
-pub use client::{ShardCall, ShardClient};
+pub use client::{ShardCall, ShardClient, ShardStreamCall};
 #[doc(hidden)]
 pub use driver::Hosted;
 pub use entry::{Entry, Visit};
 pub use error::ShardsError;
 pub use event::{Event, Stats};
 pub use shards::{Handler, Load, Save, Shards, Value};
+#[doc(hidden)]
+pub use singleton::SingletonStats;
+pub use singleton::Stop;
 #[doc(hidden)]
 pub use wire::recode;

@@ -69,11 +69,19 @@ async fn receive<T: Value>(
     }
     let mut problem = String::new();
     let mut decoded = BTreeMap::new();
+    let mut without_value = Vec::new();
     for offered in offered {
         let is_saved = offered.is_saved();
         let Offered { partition, generation, notes, keys } = offered;
         // A value that the store has can be loaded instead.
-        match keys.into_iter().map(decode).filter(|value| value.is_ok() || !is_saved).collect() {
+        let keys = keys.into_iter().filter_map(|(key, value)| match decode((key, value)) {
+            Err(_) if is_saved => {
+                without_value.push((partition, key));
+                None
+            }
+            decoded => Some(decoded),
+        });
+        match keys.collect() {
             Ok(keys) => {
                 decoded.insert(partition, Offered { partition, generation, notes, keys });
             }
@@ -81,6 +89,9 @@ async fn receive<T: Value>(
         }
     }
     let taken = take_over(holder, stream.peer(), head.id, decoded).await;
+    for (partition, key) in without_value {
+        holder.table.lock().load_for_timer(partition, key);
+    }
     stream.write_all(&encode_taken(&taken, &problem)).await?;
     stream.shutdown().await
 }

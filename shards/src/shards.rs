@@ -1,25 +1,27 @@
-//! The handle of a member that holds shards, and the path of a call to its handler.
+//! The handle of a member that holds shards.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
-use bytes::Bytes;
-use rumormill_protocol::{Call, Caller, Protocol, ServeError};
-use rumormill_transport_api::{NodeId, with_causes};
+use rumormill_primitives::task::boxed;
+use rumormill_protocol::{Call, CallError, ItemSender, Protocol, ServeError, StreamCall};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::{Instant, timeout};
-use tracing::debug;
 
 use crate::{
-    client::{ShardCall, ShardClient, protocol_name},
+    calls,
+    client::{ShardCall, ShardClient, ShardStreamCall, protocol_name},
     driver::Hosted,
     entry::{Entry, Visit},
+    error::ShardsError,
     event::{Event, Stats},
     holder::{BoxError, Holder},
-    key::{Found, Lease},
-    queue::{MAX_CALLS, usable},
+    queue::MAX_CALLS,
     receiver, store,
-    tokens::Access,
-    wire::{CallHead, Status},
+    streams::{self, MAX_STREAMS},
+    timers::{self, Timers},
 };
 
 /// The keys of a placement, each with a value of type `T` in the memory of one member. `node.shards` returns it.
@@ -131,12 +133,99 @@ impl<T: Value> Shards<T> {
         F: FnOnce(Entry<T>, C) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
     {
-        let name = protocol_name::<C>(&self.holder.name);
+        let name = protocol_name(C::NAME, &self.holder.name);
         let state = (self.holder.clone(), handler);
         let protocol = Protocol::bytes(&name, state, |(holder, handler), caller, request| {
-            handle(holder, handler, caller, request)
+            calls::handle(holder, handler, caller, request)
         });
         self.holder.protocols.serve(protocol.concurrency(MAX_CALLS).compression(C::COMPRESSION))
+    }
+
+    /// Serves the streams of type `C`. The handler begins in the key's queue, with a value that is saved. It reads what
+    /// it needs, **drops the entry,** and then sends items for as long as it likes. One that keeps the entry for 10 s is
+    /// dropped.
+    ///
+    /// When the key moves, is removed or has to be loaded again, the handler is dropped, and its caller gets
+    /// [`Moved`](rumormill_protocol::ErrorKind::Moved) after the items that were sent. An open stream keeps its key from
+    /// being evicted.
+    ///
+    /// ```
+    /// # use rumormill::{Never, Shards, StreamCall};
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct List;
+    /// # impl StreamCall for List { const NAME: &str = "list/1"; type Item = String; type Error = Never; }
+    /// # fn example(carts: Shards<Vec<String>>) -> Result<(), Box<dyn std::error::Error>> {
+    /// carts.serve_stream(async |cart, List, items| {
+    ///     let products = cart.clone();
+    ///     drop(cart);
+    ///     for product in &products {
+    ///         items.send(product).await?;
+    ///     }
+    ///     Ok(())
+    /// })?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`serve`](Self::serve).
+    pub fn serve_stream<C, F, R>(&self, handler: F) -> Result<(), ServeError>
+    where
+        C: StreamCall,
+        F: FnOnce(Entry<T>, C, ItemSender<C::Item>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), CallError<C::Error>>> + Send + 'static,
+    {
+        let name = protocol_name(C::NAME, &self.holder.name);
+        let holder = self.holder.clone();
+        let protocol = Protocol::routed_stream_calls::<C, _, _>(&name, |caller, request, items| {
+            streams::handle(holder, handler, caller, request, items)
+        });
+        self.holder.protocols.serve(protocol.concurrency(MAX_STREAMS))
+    }
+
+    /// Gives each key a timer. `time` returns when it is due, or `None` for no timer. It is evaluated after each load,
+    /// handler and hand-over, so it has to be quick, and must not call these shards.
+    ///
+    /// When that time has come by the node's clock, `handler` runs in the key's queue, for at most a minute. It has to
+    /// clear or move the time, or remove the key. If it does not, or if its change cannot be saved, it runs again after
+    /// a back-off of up to 10 s. A key with a timer is not evicted.
+    ///
+    /// ```
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Session { expires: Option<std::time::SystemTime> }
+    /// # fn example(sessions: rumormill::Shards<Session>) -> Result<(), Box<dyn std::error::Error>> {
+    /// sessions.timer(|session| session.expires, async |session| drop(session.remove()))?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ShardsError::SecondTimer`], if the keys have a timer already.
+    pub fn timer<F, R>(
+        &self,
+        time: impl Fn(&T) -> Option<SystemTime> + Send + Sync + 'static,
+        handler: F,
+    ) -> Result<(), ShardsError>
+    where
+        F: FnOnce(Entry<T>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let holder = &self.holder;
+        let mut table = holder.table.lock();
+        if table.timers.is_some() {
+            return Err(ShardsError::SecondTimer { name: holder.name.clone() });
+        }
+        let handler = Arc::new(move |entry| boxed(handler.clone()(entry)));
+        table.timers = Some(Timers::new(Box::new(time), handler, holder.clock));
+        (0..holder.partitions).for_each(|partition| table.schedule_all(partition));
+        drop(table);
+        holder.clone().spawn(boxed(timers::run(holder.clone())));
+        Ok(())
+    }
+
+    /// Opens a stream from a key, wherever that is: see [`ShardClient::call_stream`].
+    pub fn call_stream<C: StreamCall>(
+        &self,
+        key: impl AsRef<str>,
+        request: C,
+    ) -> ShardStreamCall<C> {
+        self.client.call_stream(key, request)
     }
 
     /// Calls the handler of a key, wherever that is: see [`ShardClient::call`].
@@ -172,7 +261,7 @@ impl<T: Value> Shards<T> {
     }
 
     /// Drops each key from memory that has had no call for so long, once it is saved. Its next call loads it again.
-    /// Without [`save`](Self::save), its changes end with it.
+    /// Without [`save`](Self::save), its changes end with it. A key with a timer or an open stream stays.
     pub fn evict_after(&self, idle_time: Duration) {
         self.holder.evict_after.send_replace(Some(idle_time));
     }
@@ -246,117 +335,6 @@ impl<T: Value> Shards<T> {
     pub fn stats(&self) -> Stats {
         self.holder.stats()
     }
-}
-
-/// Runs a handler if this member holds the key. Otherwise tells the caller where to try next.
-async fn handle<T, C, F, R>(
-    holder: Arc<Holder<T>>,
-    handler: F,
-    caller: Caller,
-    call: Bytes,
-) -> Result<Bytes, Bytes>
-where
-    T: Value,
-    C: Call,
-    F: FnOnce(Entry<T>, C) -> R,
-    R: Future<Output = Result<C::Reply, C::Error>>,
-{
-    let Some((head, request)) = CallHead::decode(&call) else {
-        return Ok(Status::InvalidRequest.with_body(b"it has no key"));
-    };
-    let owners = holder.owners.current();
-    let partition = owners.partition(head.key);
-    // Without an owner, this member may be on the smaller side of a split, or removed from the cluster.
-    let Some(&owner) = owners.partition_owners(partition).first() else {
-        return Ok(Status::not_here(None));
-    };
-    let not_here = || Ok(Status::not_here(hint(&holder, partition, owner, head)));
-    // No call waits here for a partition, since it would keep the calls of other partitions from their handlers.
-    let Some(mut lease) = Lease::take(&holder, partition, head.key) else { return not_here() };
-    let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
-    let request = match codec.decode(request) {
-        Ok(request) => request,
-        Err(error) => return Ok(Status::InvalidRequest.with_body(error.to_string().as_bytes())),
-    };
-    // Boxed, as the load is, since the future of each call is moved and few of them wait.
-    if !lease.has_turn && !Box::pin(wait_in_queue(&mut lease, C::NAME, call.len(), caller)).await {
-        return Ok(Status::Busy.with_body(b"it has more calls than it can serve in time"));
-    }
-    let (entry, saved) = loop {
-        let now = Instant::now();
-        let found = match lease.enter(now) {
-            Found::Moved => return not_here(),
-            Found::Value { has_store } => {
-                break Entry::new(lease, has_store, Some((caller, C::NAME)), now);
-            }
-            found => found,
-        };
-        lease = match Box::pin(store::prepare(lease, found, caller.time_left())).await {
-            Ok(Some(lease)) => lease,
-            Ok(None) => return not_here(),
-            Err(error) => return Ok(Status::LoadFailed.with_body(with_causes(&*error).as_bytes())),
-        };
-    };
-    let encoded = match handler(entry, request).await {
-        Ok(reply) => codec.encode(&reply, Status::Replied.head()).map(Bytes::from).map(Ok),
-        Err(error) => codec.encode(&error, Vec::new()).map(Bytes::from).map(Err),
-    };
-    if let Some(saved) = saved
-        && let Err(error) = saved.await.unwrap_or_else(|_| Err("its node has ended".into()))
-    {
-        return Ok(Status::NotSaved.with_body(error.as_bytes()));
-    }
-    encoded.unwrap_or_else(|error| Ok(Status::InvalidReply.with_body(error.to_string().as_bytes())))
-}
-
-/// Waits until a call has its turn, or its key is gone. Returns false if the call could not finish in time.
-async fn wait_in_queue<T>(
-    lease: &mut Lease<T>,
-    name: &'static str,
-    len: usize,
-    caller: Caller,
-) -> bool {
-    let holder = lease.holder.clone();
-    {
-        let total = &mut holder.table.lock().queued_bytes;
-        let now = Instant::now();
-        lease.queued =
-            lease.cell.state.lock().queue.push(name, len, *total, caller.time_left(), now);
-        let Some(queued) = lease.queued else { return false };
-        *total += queued.bytes;
-    }
-    tokio::select! {
-        biased;
-        turn = timeout(usable(caller.time_left()), lease.turn()) => {
-            turn.is_ok() && lease.cell.state.lock().queue.can_finish(name, caller.time_left())
-        }
-        () = holder.closed.wait() => true,
-    }
-}
-
-/// Returns the member that the caller of a key should try instead of this one. Without one, it has to wait.
-fn hint<T>(
-    holder: &Holder<T>,
-    partition: u32,
-    owner: NodeId,
-    head: CallHead<'_>,
-) -> Option<NodeId> {
-    let Access::Absent { hint } = holder.table.lock().tokens.access(partition) else { return None };
-    let view = holder.state.view();
-    let is_candidate =
-        |hint: &NodeId| view.get(*hint).is_some_and(|it| it.matches(holder.placement.selector()));
-    let hint = hint.filter(is_candidate);
-    if owner != holder.own {
-        return hint.or(Some(owner));
-    }
-    if hint.is_none() || head.is_lost {
-        debug!(
-            placement = &*holder.name,
-            partition, "a call needs a partition whose holder is unknown"
-        );
-        holder.lacks.notify_one();
-    }
-    hint
 }
 
 impl<T> Clone for Shards<T> {

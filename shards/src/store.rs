@@ -45,7 +45,7 @@ pub(crate) fn erase<T: Value>(
     })
 }
 
-/// Loads a key or saves its inherited value, for a call with so much time. Returns `None` if the key has moved.
+/// Loads a key or saves the value that it has, for a call with so much time. Returns `None` if the key has moved.
 pub(crate) async fn prepare<T: Value>(
     lease: Lease<T>,
     found: Found,
@@ -53,7 +53,7 @@ pub(crate) async fn prepare<T: Value>(
 ) -> Result<Option<Lease<T>>, BoxError> {
     let holder = lease.holder.clone();
     let task = async move {
-        if found == Found::Inherited {
+        if found != Found::Nothing {
             save(&lease).await;
             return Ok(Some(lease));
         }
@@ -165,7 +165,8 @@ fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
     let partition = &mut table.partitions[partition as usize];
     let idle = partition.keys.extract_if(.., |_, cell| {
         let state = cell.state.lock();
-        state.users == 0 && state.used_at <= since && !(has_store && state.is_changed)
+        let is_idle = state.users == 0 && state.used_at <= since && !state.is_pinned();
+        is_idle && !(has_store && state.is_changed)
     });
     evicted.extend(idle);
     for (key, _) in evicted.iter().filter(|_| !has_store) {
@@ -208,8 +209,15 @@ async fn save<T: Value>(lease: &Lease<T>) {
     }
     // Only the store knows what a failed save has done, so the next call loads the key.
     let dropped = value.take_if(|_| saved.is_err());
+    let has_timer = dropped.as_ref().is_some_and(|value| holder.table.lock().has_timer(value));
     {
         let mut state = cell.state.lock();
+        if saved.is_err() {
+            // The store may have the former time of the key's timer, or the new one.
+            state.timer.is_set |= has_timer;
+        } else if value.is_none() {
+            state.timer.is_set = false;
+        }
         state.put_back(value);
         state.is_changed = false;
     }

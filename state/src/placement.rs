@@ -51,6 +51,12 @@ pub(crate) struct Candidate {
     pub(crate) group: Option<Box<str>>,
 }
 
+impl From<&str> for Placement {
+    fn from(name: &str) -> Self {
+        Self::new(name)
+    }
+}
+
 impl Placement {
     /// Returns the rules for one use. Placements with different names are independent of each other.
     pub fn new(name: &str) -> Self {

@@ -95,6 +95,7 @@ impl Page {
             self.push(&escape(&incident.what), &format!("{age} ago: {}", incident.reason));
         }
         self.push_shards(status);
+        self.push_singletons(status);
         self.push_messages(status);
         self.push_losses(status);
         self.push_refusals(status);
@@ -167,6 +168,23 @@ impl Page {
         });
         let texts: Vec<_> = texts.collect();
         self.push_all("shards", texts);
+    }
+
+    fn push_singletons(&mut self, status: &Status) {
+        let texts = status.singletons.iter().map(|(name, singleton)| {
+            let place = match &singleton.owner {
+                _ if singleton.running => "runs here".into(),
+                Some(owner) => format!("assigned to {}", escape(owner)),
+                None => "runs nowhere, since too few members are ready".into(),
+            };
+            let failures = match singleton.failures {
+                0 => String::new(),
+                count => format!("; {} here", self.counted(count, "failure")),
+            };
+            format!("{}: {place}{failures}", escape(name))
+        });
+        let texts: Vec<_> = texts.collect();
+        self.push_all("singleton", texts);
     }
 
     /// Adds the secrets of the node, and which issuers the tickets of the members are from.
@@ -425,6 +443,16 @@ mod tests {
         let lines = page(&status, &json!({}), Style::Pipe).join("\n");
         let expected = "shards     carts: 1 key in 64 partitions\n           \
             rooms: 7 keys in 2 partitions; 3 failed saves";
+        assert!(lines.contains(expected), "{lines}");
+    }
+
+    #[test]
+    fn each_singleton_has_a_line() {
+        let status = json!({ "singletons": { "a": { "running": true, "owner": "n1" },
+            "b": { "owner": "n2", "failures": 2 }, "c": {} } });
+        let lines = page(&status, &json!({}), Style::Pipe).join("\n");
+        let expected = "singleton  a: runs here\n           b: assigned to n2; 2 failures here\n           \
+            c: runs nowhere, since too few members are ready";
         assert!(lines.contains(expected), "{lines}");
     }
 

@@ -97,6 +97,7 @@ mod tests {
             ErrorKind::InvalidReply,
             ErrorKind::InvalidRequest,
             ErrorKind::Lost,
+            ErrorKind::Moved,
             ErrorKind::NoMember,
             ErrorKind::NotSaved,
             ErrorKind::NotSent,

@@ -70,6 +70,10 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         shards: node.shard_stats().into_iter().map(shard_counts).collect(),
         #[cfg(not(feature = "typed"))]
         shards: BTreeMap::new(),
+        #[cfg(feature = "typed")]
+        singletons: singletons(node),
+        #[cfg(not(feature = "typed"))]
+        singletons: BTreeMap::new(),
         joining: looking.is_some() || node.core().join_status.misses_cluster(&others),
         looking,
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
@@ -97,6 +101,20 @@ fn shard_counts((name, stats): (String, rumormill_shards::Stats)) -> (String, js
         failed_saves: stats.failed_saves,
     };
     (name, counts)
+}
+
+#[cfg(feature = "typed")]
+fn singletons(node: &Node) -> BTreeMap<String, json::Singleton> {
+    let view = node.state().view();
+    let label = |id| match view.get(id).map(|member| member.name()) {
+        None | Some("") => id.to_string(),
+        Some(name) => name.into(),
+    };
+    let all = node.singleton_stats().into_iter().map(|(name, stats)| {
+        let owner = stats.owner.map(label);
+        (name, json::Singleton { running: stats.is_running, owner, failures: stats.failures })
+    });
+    all.collect()
 }
 
 fn source(status: SourceStatus) -> json::Source {

@@ -71,6 +71,9 @@ pub struct Status {
     /// The shards that the node holds, by placement. The field is missing if there are none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub shards: BTreeMap<String, ShardCounts>,
+    /// The singletons that the node has registered, by name. The field is missing if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub singletons: BTreeMap<String, Singleton>,
     /// Whether the node tries to join its cluster, and has not succeeded. The field is missing otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joining: bool,
@@ -127,6 +130,19 @@ pub struct ShardCounts {
     pub partitions: u64,
     /// The saves that have failed since the node has started.
     pub failed_saves: u64,
+}
+
+/// Where a singleton runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Singleton {
+    /// Whether it runs on this node.
+    pub running: bool,
+    /// The name of the member to which it is assigned, or its id if it has none; null if too few members are ready.
+    pub owner: Option<String>,
+    /// How often it has failed on this node.
+    pub failures: u64,
 }
 
 /// The messages of one class since the node has started.

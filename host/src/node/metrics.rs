@@ -25,6 +25,8 @@ pub fn metrics_reference() -> String {
         &reference_rows(STATE),
         #[cfg(feature = "typed")]
         &reference_rows(super::shards::SHARDS),
+        #[cfg(feature = "typed")]
+        &reference_rows(super::shards::SINGLETONS),
         &reference_rows(ADMISSION),
         PROCESS_HEAD,
         &reference_rows(PROCESS),
@@ -48,7 +50,8 @@ pub(super) fn node_page(node: &Node) -> String {
     };
     let admission = admission.with_certificate(node.0.core.expiry.check());
     #[cfg(feature = "typed")]
-    let shards = page(super::shards::SHARDS, &node.shard_stats());
+    let shards = page(super::shards::SHARDS, &node.shard_stats())
+        + &page(super::shards::SINGLETONS, &node.singleton_stats());
     #[cfg(not(feature = "typed"))]
     let shards = String::new();
     operator.metrics().prometheus()

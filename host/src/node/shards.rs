@@ -1,10 +1,12 @@
 //! The shards that a node holds, as a part of its tasks, its leave and its metrics.
 
-use std::{sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use rumormill_gossip::Incidents;
 use rumormill_primitives::{sync::Mutex, task::boxed};
-use rumormill_shards::{Hosted, Load, ShardClient, Shards, ShardsError, Stats, Value};
+use rumormill_shards::{
+    Hosted, Load, ShardClient, Shards, ShardsError, SingletonStats, Stats, Stop, Value,
+};
 use rumormill_state::Placement;
 use tokio::sync::watch;
 
@@ -67,6 +69,46 @@ impl Node {
         ShardClient::new(self.id(), self.protocols().clone(), placement, |it| self.owners(it))
     }
 
+    /// Runs a task on one of the members that call this with the same name. To limit them, or to set `min_members`, pass
+    /// a [`Placement`] in place of the name. The name must not be that of any shards.
+    ///
+    /// When the task has to move or the node leaves, its [`Stop`] completes, and the task should return. It starts on the
+    /// next member only after that, and is dropped if it takes more than 10 s. If it panics or returns an error, it is
+    /// started again after a back-off of up to 30 s. If it returns `Ok` by itself, it starts again only when it moves.
+    ///
+    /// **This is not a lock.** In a split or after a long pause of a process, two members can run the task at once.
+    ///
+    /// ```
+    /// # async fn sweep() -> std::io::Result<()> { Ok(()) }
+    /// # fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.singleton("janitor", async |mut stop| {
+    ///     let mut ticks = tokio::time::interval(std::time::Duration::from_secs(60));
+    ///     loop {
+    ///         tokio::select! {
+    ///             () = &mut stop => return Ok(()),
+    ///             _ = ticks.tick() => sweep().await?,
+    ///         }
+    ///     }
+    /// })?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ShardsError`].
+    pub fn singleton<F, R>(&self, name: impl Into<Placement>, task: F) -> Result<(), ShardsError>
+    where
+        F: FnOnce(Stop) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let token = self.shards(name.into().partitions(1), async |_key| Ok(()))?;
+        self.core().spawn(token.singleton(Box::new(move |stop| {
+            let task = task.clone();
+            // Called within the future, so that a panic before its first await is caught, too.
+            boxed(async move { task(stop).await })
+        })));
+        Ok(())
+    }
+
     /// Returns the name of a placement whose partitions still have to move or be made.
     #[doc(hidden)]
     pub fn unsettled_shards(&self) -> Option<String> {
@@ -75,6 +117,15 @@ impl Node {
     }
 
     pub(crate) fn shard_stats(&self) -> Vec<(String, Stats)> {
+        self.placement_stats().into_iter().filter(|(_, stats)| stats.singleton.is_none()).collect()
+    }
+
+    pub(crate) fn singleton_stats(&self) -> Vec<(String, SingletonStats)> {
+        let all = self.placement_stats().into_iter();
+        all.filter_map(|(name, stats)| Some((name, stats.singleton?))).collect()
+    }
+
+    fn placement_stats(&self) -> Vec<(String, Stats)> {
         let held = self.0.shards.0.lock();
         held.iter().map(|(name, hosted)| (name.clone(), hosted.stats())).collect()
     }
@@ -106,6 +157,17 @@ pub(super) const SHARDS: &[Family<Vec<(String, Stats)>>] = families! { |all|
         each(all, |stats| [("ok", stats.saves), ("failed", stats.failed_saves)]);
     /// Idle keys that this node has dropped from memory.
     Counter "rumormill_shard_evictions_total" ["placement"] => each(all, |stats| stats.evictions);
+    /// Timers of keys that wait at this node.
+    Gauge "rumormill_shard_timers" ["placement"] => each(all, |stats| stats.timers);
+    /// Handlers of timers that this node has started.
+    Counter "rumormill_shard_timers_fired_total" ["placement"] => each(all, |stats| stats.fired_timers);
+};
+
+pub(super) const SINGLETONS: &[Family<Vec<(String, SingletonStats)>>] = families! { |all|
+    /// Whether a singleton runs on this node (1) or not (0).
+    Gauge "rumormill_singleton_running" ["singleton"] => each(all, |stats| u64::from(stats.is_running));
+    /// How often a singleton has returned an error, has panicked, or has not stopped in time on this node.
+    Counter "rumormill_singleton_failures_total" ["singleton"] => each(all, |stats| stats.failures);
 };
 
 /// Informs the shards each time that members have declared this node failed.
@@ -117,7 +179,7 @@ async fn report_drops(mut incidents: watch::Receiver<Incidents>, hosted: Arc<dyn
     }
 }
 
-fn each<'a, S>(all: &'a [(String, Stats)], samples: impl Fn(&'a Stats) -> S) -> Vec<(&'a str, S)> {
+fn each<'a, T, S>(all: &'a [(String, T)], samples: impl Fn(&'a T) -> S) -> Vec<(&'a str, S)> {
     all.iter().map(|(name, stats)| (&**name, samples(stats))).collect()
 }
 

@@ -16,7 +16,7 @@ use tokio::{
     time::timeout_at,
 };
 
-use super::{MAX_REQUEST, StreamCall};
+use super::{MAX_REQUEST, Routing, StreamCall};
 use crate::{
     call::{Decode, decode_reply},
     caller::Caller,
@@ -53,6 +53,7 @@ pub struct Items<T, E> {
     resending: Option<Mutex<Sending>>,
     buffer: BytesMut,
     decode: (Decode<T>, Decode<E>),
+    routing: Routing,
 }
 
 /// What it takes to send a call.
@@ -70,33 +71,51 @@ impl Protocols {
         to: NodeId,
         request: C,
     ) -> PendingItems<C::Item, C::Error> {
-        let request = match C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).encode(&request, Vec::new())
-        {
+        let request = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).encode(&request, Vec::new());
+        let request = request.map_err(Failure::of_unencodable_request);
+        PendingItems::new(self.open(to, C::NAME), request, decoders::<C>())
+    }
+}
+
+impl PendingItems<Bytes, Bytes> {
+    /// Makes the call, and returns the head that precedes its items.
+    pub(crate) async fn routed<C: StreamCall>(
+        self,
+    ) -> Result<(Bytes, Items<C::Item, C::Error>), Error> {
+        let deadline = self.open.limit.deadline();
+        let to = self.open.to.node().expect("invariant: an attempt goes to one node");
+        let name = self.open.name.clone();
+        let mut items = self.await?;
+        let head = match timeout_at(deadline, items.next()).await {
+            Ok(Some(Ok(head))) => head,
+            Ok(Some(Err(CallError::Other(error)))) => return Err(error),
+            Ok(_) => return Err(Error::new(ErrorKind::InvalidReply, to, &name)),
+            Err(_) => return Err(Error::new(ErrorKind::Timeout, to, &name)),
+        };
+        let Items { stream, request, resending, buffer, .. } = items;
+        let decode = decoders::<C>();
+        Ok((head, Items { stream, request, resending, buffer, decode, routing: Routing::ByKey }))
+    }
+}
+
+impl<T, E> PendingItems<T, E> {
+    pub(crate) fn new(
+        open: PendingOpen,
+        request: Result<Vec<u8>, Failure>,
+        decode: (Decode<T>, Decode<E>),
+    ) -> Self {
+        let request = match request {
             Ok(bytes) if bytes.len() > MAX_REQUEST => Err(Failure::new(
                 ErrorKind::TooLarge,
                 format_args!(
                     "the request is longer than {MAX_REQUEST} bytes; use a stream of bytes"
                 ),
             )),
-            encoded => encoded.map_err(Failure::of_unencodable_request),
+            request => request,
         };
-        let open = self.open(to, C::NAME);
-        PendingItems {
-            open: PendingOpen { delays_leave: false, ..open },
-            request,
-            decode: (
-                |bytes| {
-                    C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new)
-                },
-                |bytes| {
-                    C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new)
-                },
-            ),
-        }
+        Self { open: PendingOpen { delays_leave: false, ..open }, request, decode }
     }
-}
 
-impl<T, E> PendingItems<T, E> {
     /// Sets how long it may take until the other node has the request; 10 s by default. The items have no
     /// deadline.
     pub fn timeout(mut self, timeout: Duration) -> Self {
@@ -134,6 +153,7 @@ impl<T: 'static, E: 'static> IntoFuture for PendingItems<T, E> {
                 resending: None,
                 buffer: BytesMut::new(),
                 decode,
+                routing: Routing::Direct,
             })
         })
     }
@@ -165,6 +185,12 @@ impl<T, E> Items<T, E> {
                 Err(failure) => Some(Err(failure)),
             },
             Ok(None) => None,
+            // The holder has ended before this reader has made room for the reason, or it has crashed.
+            Err(ErrorKind::PeerGone | ErrorKind::PeerRestarted | ErrorKind::Reset)
+                if self.routing == Routing::ByKey =>
+            {
+                Some(Err(ErrorKind::Moved.into()))
+            }
             Err(kind) => Some(Err(kind.into())),
         };
         let error = last.map(|last| match last {
@@ -205,6 +231,13 @@ impl<T, E> fmt::Debug for Items<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Items").field(&self.stream).finish()
     }
+}
+
+fn decoders<C: StreamCall>() -> (Decode<C::Item>, Decode<C::Error>) {
+    (
+        |bytes| C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new),
+        |bytes| C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH).decode(&bytes).map_err(Cause::new),
+    )
 }
 
 /// Opens the stream, and returns it once the other node has the whole request.

@@ -1,7 +1,8 @@
 //! The handler's side of a call whose reply is a stream of items.
 
-use std::{fmt, io, marker::PhantomData, pin::pin, sync::Arc};
+use std::{fmt, io, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rumormill_codec::LimitedCodec;
 use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
@@ -9,9 +10,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::Mutex,
+    time::Instant,
 };
 
-use super::{MAX_REQUEST, StreamCall};
+use super::{MAX_REQUEST, Routing, StreamCall};
 use crate::{
     caller::Caller,
     error::{CallError, Cause, Error, ErrorKind, Failure},
@@ -69,8 +71,29 @@ impl Protocol {
         let protocol = Self::streams_with_status(C::NAME, move |stream| {
             let state = state.clone();
             let handler = handler.clone();
-            serve(stream, move |request, items| handler(state, request, items))
+            let handler = move |request, items| handler(state, request, items);
+            serve::<C, _, _>(stream, Routing::Direct, decode_request::<C>, handler)
         });
+        protocol.cancel_with_caller()
+    }
+
+    /// Returns the other side of [`Attempts::open`](crate::Attempts::open). The handler gets the request as bytes, and
+    /// a caller whose deadline is that of the [head](ItemSender::send_head). No leave waits for these streams.
+    #[doc(hidden)]
+    pub fn routed_stream_calls<C, F, R>(name: &str, handler: F) -> Self
+    where
+        C: StreamCall,
+        F: FnOnce(Caller, Bytes, ItemSender<C::Item>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), CallError<C::Error>>> + Send + 'static,
+    {
+        let mut protocol = Self::streams_with_status(name, move |stream| {
+            let caller =
+                Caller { deadline: Some(Instant::now() + HEAD_TIMEOUT), ..stream.caller() };
+            let handler = handler.clone();
+            let handler = move |request, items| handler(caller, request, items);
+            serve::<C, _, _>(stream, Routing::ByKey, |bytes| Ok(bytes.into()), handler)
+        });
+        protocol.delays_leave = false;
         protocol.cancel_with_caller()
     }
 }
@@ -85,14 +108,21 @@ impl<T: Serialize + DeserializeOwned> ItemSender<T> {
     /// # Cancel safety
     /// If the future is dropped, the item is either not sent, or completed before the next one and the end.
     pub fn send(&self, item: &T) -> impl Future<Output = Result<(), Error>> + Send + use<'_, T> {
-        let frame = encode(self.codec, Status::Ok, item);
-        async move {
-            let sent = match &mut *self.writer.lock().await {
-                Some(writer) => writer.send(frame).await,
-                None => Err(Failure::new(ErrorKind::Reset, "the handler has returned")),
-            };
-            sent.map_err(|failure| failure.at(self.caller.node, self.protocol))
-        }
+        self.send_frame(encode(self.codec, Status::Ok, item))
+    }
+
+    /// Sends the bytes that precede the items of a routed stream.
+    #[doc(hidden)]
+    pub async fn send_head(&self, head: &[u8]) -> Result<(), Error> {
+        self.send_frame(Ok(item::seal([&item::head(Status::Ok), head].concat()))).await
+    }
+
+    async fn send_frame(&self, frame: Result<Vec<u8>, Cause>) -> Result<(), Error> {
+        let sent = match &mut *self.writer.lock().await {
+            Some(writer) => writer.send(frame).await,
+            None => Err(Failure::new(ErrorKind::Reset, "the handler has returned")),
+        };
+        sent.map_err(|failure| failure.at(self.caller.node, self.protocol))
     }
 }
 
@@ -167,9 +197,11 @@ impl<T> fmt::Debug for ItemSender<T> {
 }
 
 /// Reads the request, runs the handler, and reports its end. Returns the status that is counted.
-async fn serve<C, R>(
+async fn serve<C, Q, R>(
     mut stream: Stream,
-    handler: impl FnOnce(C, ItemSender<C::Item>) -> R,
+    routing: Routing,
+    decode: fn(Vec<u8>) -> Result<Q, Cause>,
+    handler: impl FnOnce(Q, ItemSender<C::Item>) -> R,
 ) -> Status
 where
     C: StreamCall,
@@ -206,7 +238,11 @@ where
     };
     let mut unavailable = None;
     let handling = async {
-        let request = match decode_request(request) {
+        if request.len() > MAX_REQUEST {
+            let cause = Cause::new(format_args!("the request is longer than {MAX_REQUEST} bytes"));
+            return Some(refusal(Status::InvalidRequest, &cause));
+        }
+        let request = match decode(request) {
             Ok(request) => request,
             Err(cause) => return Some(refusal(Status::InvalidRequest, &cause)),
         };
@@ -218,6 +254,11 @@ where
                 unavailable = marks.cause_of(&error, C::is_unavailable, repetition);
                 encode(C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH), Status::Failed, &error)
                     .unwrap_or_else(|cause| refusal(Status::InvalidReply, &cause))
+            }
+            CallError::Other(error)
+                if routing == Routing::ByKey && error.kind() == ErrorKind::Moved =>
+            {
+                item::seal(item::head(Status::Moved))
             }
             CallError::Other(error) => {
                 unavailable = marks
@@ -236,9 +277,6 @@ where
 }
 
 fn decode_request<C: StreamCall>(bytes: Vec<u8>) -> Result<C, Cause> {
-    if bytes.len() > MAX_REQUEST {
-        return Err(Cause::new(format_args!("the request is longer than {MAX_REQUEST} bytes")));
-    }
     C::CODEC
         .with_max_depth(C::MAX_CODEC_DEPTH)
         .decode(&bytes)
@@ -259,3 +297,6 @@ where
 fn refusal(status: Status, cause: &Cause) -> Vec<u8> {
     item::seal([&item::head(status), cause.as_bytes()].concat())
 }
+
+/// How long a routed stream may wait for its key. Its opener usually gives up sooner, which drops the handler.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,0 +1,208 @@
+//! Rooms with a timer and watchers, a store for them, and the changes of a cluster that they have to bear.
+
+use std::time::SystemTime;
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rumormill::{ItemSender, Preset, StreamCall};
+use tokio::sync::watch;
+
+use super::*;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Room {
+    pub(super) due: Option<SystemTime>,
+    pub(super) numbers: Vec<u64>,
+    #[serde(skip)]
+    feed: watch::Sender<Vec<u64>>,
+}
+
+/// Sets the timer to so many milliseconds from now.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Arm(pub(super) u64);
+
+impl Call for Arm {
+    const NAME: &str = "arm/1";
+    type Reply = ();
+    type Error = Never;
+}
+
+/// Asks for the numbers that follow so many.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Watch(pub(super) usize);
+
+impl StreamCall for Watch {
+    const NAME: &str = "watch/1";
+    type Item = u64;
+    type Error = Never;
+}
+
+/// What all holders share.
+#[derive(Clone, Default)]
+pub(super) struct World(Arc<Mutex<Facts>>);
+
+#[derive(Default)]
+pub(super) struct Facts {
+    pub(super) has_store: bool,
+    pub(super) rows: BTreeMap<String, (Option<SystemTime>, Vec<u64>)>,
+    pub(super) fails_loads: bool,
+    pub(super) fails_saves: bool,
+    pub(super) save_time: Duration,
+    pub(super) loads: usize,
+    /// How late each run of a key's timer was.
+    pub(super) fired: BTreeMap<String, Vec<Duration>>,
+}
+
+impl World {
+    pub(super) fn with_store(has_store: bool) -> Self {
+        Self(Arc::new(Mutex::new(Facts { has_store, ..Facts::default() })))
+    }
+
+    pub(super) fn facts(&self) -> impl std::ops::DerefMut<Target = Facts> {
+        self.0.lock()
+    }
+
+    pub(super) fn runs(&self, key: &str) -> usize {
+        self.facts().fired.get(key).map_or(0, Vec::len)
+    }
+
+    pub(super) async fn start(&self, cluster: &mut Cluster, name: &str) -> Shards<Room> {
+        self.hold(&cluster.start_with(name, lan).await.unwrap(), placement())
+    }
+
+    pub(super) fn hold(&self, node: &Node, placement: Placement) -> Shards<Room> {
+        let rooms = self.hold_without_timer(node, placement);
+        let (world, clock) = (self.clone(), node.clock());
+        let fire = async move |mut room: Entry<Room>| {
+            let late = clock.system_time().duration_since(room.due.take().unwrap()).unwrap();
+            world.facts().fired.entry(room.key().into()).or_default().push(late);
+            wait(Duration::from_millis(5)).await;
+        };
+        rooms.timer(|room| room.due, fire).unwrap();
+        rooms
+    }
+
+    pub(super) fn hold_without_timer(&self, node: &Node, placement: Placement) -> Shards<Room> {
+        let world = self.clone();
+        let load = async move |key| {
+            let mut facts = world.facts();
+            facts.loads += 1;
+            let (due, numbers) = facts.rows.get(&key).cloned().unwrap_or_default();
+            let room = Room { due, numbers, ..Room::default() };
+            if facts.fails_loads { Err("the store is down".into()) } else { Ok(room) }
+        };
+        let rooms = node.shards(placement, load).unwrap();
+        let (world, clock, has_store) = (self.clone(), node.clock(), self.facts().has_store);
+        if has_store {
+            rooms.save(async move |key, room| Ok(world.save(key, room).await?));
+        }
+        let arm = async move |room: &mut Room, Arm(ms)| {
+            room.due = Some(clock.system_time() + Duration::from_millis(ms));
+            Ok(())
+        };
+        rooms.serve(arm).unwrap();
+        let push = async move |room: &mut Room, Push(number)| {
+            room.numbers.push(number);
+            if !has_store {
+                room.feed.send_replace(room.numbers.clone());
+            }
+            Ok(room.numbers.len())
+        };
+        rooms.serve(push).unwrap();
+        let ask = async |room: Entry<Room>, ask: Ask| match ask {
+            Ask::Remove => Ok(room.remove().numbers),
+            Ask::Wait(seconds) => {
+                wait(seconds as u32 * SECOND).await;
+                Ok(room.numbers.clone())
+            }
+            Ask::Read | Ask::Fail => Ok(room.numbers.clone()),
+        };
+        rooms.serve_entry(ask).unwrap();
+        rooms.serve_stream(send_numbers).unwrap();
+        rooms
+    }
+
+    async fn save(&self, key: String, room: Option<&mut Room>) -> Result<(), &'static str> {
+        let time = self.facts().save_time;
+        wait(time).await;
+        let mut facts = self.facts();
+        if facts.fails_saves {
+            return Err("the store is down");
+        }
+        facts.rows.remove(&key);
+        if let Some(room) = room {
+            facts.rows.insert(key, (room.due, room.numbers.clone()));
+            room.feed.send_replace(room.numbers.clone());
+        }
+        Ok(())
+    }
+}
+
+/// It returns `Ok` when the room is dropped, so only the library can tell its caller why.
+async fn send_numbers(
+    room: Entry<Room>,
+    Watch(mut after): Watch,
+    items: ItemSender<u64>,
+) -> Result<(), CallError<Never>> {
+    let mut feed = room.feed.subscribe();
+    let mut numbers = room.numbers.clone();
+    drop(room);
+    loop {
+        for number in numbers.iter().skip(after) {
+            items.send(number).await?;
+            after += 1;
+        }
+        if feed.changed().await.is_err() {
+            return Ok(());
+        }
+        numbers.clone_from(&feed.borrow_and_update());
+    }
+}
+
+pub(super) fn lan(node: rumormill::NodeBuilder) -> rumormill::NodeBuilder {
+    node.preset(Preset::Lan)
+}
+
+/// Returns seeds, each with a number of nodes.
+pub(super) fn cases() -> impl Iterator<Item = (u64, usize)> {
+    let sizes = quick_or_full(&[1, 3][..], &[1, 2, 3, 5, 20]);
+    sizes.iter().map(|size| (seed(*size as u64), *size))
+}
+
+/// Starts so many nodes, and calls `hold` for each.
+pub(super) async fn start_all(cluster: &mut Cluster, size: usize, hold: impl Fn(&Node)) {
+    for number in 0..size {
+        hold(&cluster.start_with(&format!("n{number}"), lan).await.unwrap());
+    }
+    cluster.converged().await;
+}
+
+/// Replaces up to four nodes of `start_all`, between drains and faults of up to 3 s.
+pub(super) async fn churn(cluster: &mut Cluster, seed: u64, size: usize, hold: impl Fn(&Node)) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut names = Vec::from_iter((0..size).map(|number| format!("n{number}")));
+    let mut leaves = JoinSet::new();
+    for round in 0..4 {
+        // A node joins those with the first names, and the newest one has not left.
+        let name = format!("m{}", 4 - round);
+        let node = cluster.start_with(&name, lan).await.unwrap();
+        hold(&node);
+        tokio::time::timeout(60 * SECOND, node.synced()).await.unwrap();
+        names.push(name);
+        wait(rng.random_range(2..4) * SECOND).await;
+
+        let drained = cluster.node(&names[rng.random_range(0..names.len())]).clone();
+        drained.state().set_readiness(Readiness::Draining).unwrap();
+        wait(Duration::from_millis(rng.random_range(0..2500))).await;
+        drained.state().set_readiness(Readiness::Ready).unwrap();
+        wait(2 * SECOND).await;
+
+        let leaver = cluster.node(&names.remove(rng.random_range(0..names.len() - 1))).clone();
+        leaves.spawn(async move { leaver.leave().await });
+        wait(Duration::from_millis(rng.random_range(0..1500))).await;
+        cluster.partition(&[&names[rng.random_range(0..names.len())]]);
+        wait(Duration::from_millis(rng.random_range(0..=3000))).await;
+        cluster.heal();
+        wait(4 * SECOND).await;
+    }
+    leaves.join_all().await;
+}

@@ -1,0 +1,84 @@
+//! Runs the handlers of streams. A stream holds nothing of its key once its handler has dropped the entry, and ends
+//! with the value that the handler has read.
+
+use std::{
+    future::{pending, ready},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rumormill_protocol::{CallError, Caller, Error, ErrorKind, ItemSender, StreamCall};
+use rumormill_transport_api::excerpt;
+use tokio::{task::coop::unconstrained, time::timeout};
+use tracing::{debug, warn};
+
+use crate::{
+    calls::{Request, acquire},
+    entry::Entry,
+    holder::Holder,
+    shards::Value,
+    wire::Status,
+};
+
+/// Runs a handler if this member holds the key. Otherwise tells the caller where to try next.
+pub(crate) async fn handle<T, C, F, R>(
+    holder: Arc<Holder<T>>,
+    handler: F,
+    caller: Caller,
+    call: Bytes,
+    items: ItemSender<C::Item>,
+) -> Result<(), CallError<C::Error>>
+where
+    T: Value,
+    C: StreamCall,
+    F: FnOnce(Entry<T>, C, ItemSender<C::Item>) -> R,
+    R: Future<Output = Result<(), CallError<C::Error>>>,
+{
+    let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
+    let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: true };
+    // Boxed, since the future of a stream lives much longer than it waits for its key.
+    let (mut entry, _, request) = match Box::pin(acquire(&holder, request)).await {
+        Ok(acquired) => acquired,
+        Err(refusal) => return Ok(items.send_head(&refusal).await?),
+    };
+    items.send_head(&Status::Replied.head()).await?;
+    let key = excerpt(entry.key());
+    let released = entry.on_release();
+    let ending = async {
+        let placement = &*holder.name;
+        let Ok(released) = timeout(HOLD_TIMEOUT, released).await else {
+            warn!(placement, key, protocol = C::NAME, "a stream is ended: {HELD}");
+            return Error::with_reason(ErrorKind::Timeout, holder.own, C::NAME, HELD);
+        };
+        // A handler that has removed its key owns the value.
+        let Ok(ended) = released else { return pending().await };
+        tokio::select! {
+            biased;
+            () = ended.wait() => (),
+            () = holder.closed.wait() => (),
+        }
+        debug!(placement, key, "a stream ends with the value of its key");
+        Error::with_reason(ErrorKind::Moved, holder.own, C::NAME, "")
+    };
+    // A handler that uses up the budget of its task must not hide the end.
+    let mut ending = pin!(unconstrained(ending));
+    let result = tokio::select! {
+        biased;
+        result = handler(entry, request, items) => result,
+        error = &mut ending => return Err(error.into()),
+    };
+    // A handler that waits for a channel in the value returns when that value is dropped. Its stream is not complete.
+    tokio::select! {
+        biased;
+        error = ending => Err(error.into()),
+        () = ready(()) => result,
+    }
+}
+
+/// The streams of one type that are open. Further ones fail with `Busy`, and one node may have three quarters.
+pub(crate) const MAX_STREAMS: usize = 1 << 18;
+/// For so long, a handler may keep the calls of its key waiting. They begin to fail then.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
+const HELD: &str = "its handler has kept the key for 10 s; drop the entry before you send items";

@@ -1,0 +1,302 @@
+//! Runs a handler for each key at a time that its value determines.
+//!
+//! The time is evaluated whenever a user of the key ends its turn, and when a key arrives. So a timer is saved and moved
+//! with its value, and fires once because only the holder runs handlers. A key whose value may differ from the store is
+//! due at once, and is loaded again before its time is believed.
+
+use std::{
+    collections::BTreeSet,
+    mem::replace,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rumormill_endpoint::{Clock, Retry};
+use rumormill_primitives::{
+    LogLimiter,
+    task::{Boxed, boxed},
+};
+use rumormill_transport_api::{excerpt, with_causes};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    task::coop::consume_budget,
+    time::{Instant, timeout},
+};
+use tracing::{debug, warn};
+
+use crate::{
+    entry::Entry,
+    holder::{BoxError, Holder, Table, without_panic},
+    key::{Cell, Found, Lease, State},
+    shards::Value,
+    store,
+    tokens::Access,
+    waits::doubling,
+};
+
+/// The timers of a holder. All times are nanoseconds since 1970.
+pub(crate) struct Timers<T> {
+    time: Box<TimeFn<T>>,
+    handler: Arc<dyn Fn(Entry<T>) -> Boxed<()> + Send + Sync>,
+    clock: Clock,
+    /// The time, the partition and the key of each timer that waits.
+    waiting: BTreeSet<(u64, u32, Arc<str>)>,
+    /// When the scheduler wakes, unless `sooner` is notified.
+    wakes_at: u64,
+    sooner: Arc<Notify>,
+    repetitions: LogLimiter<()>,
+}
+
+/// The timer of one key.
+#[derive(Default)]
+pub(crate) struct Timer {
+    /// Its time among the waiting timers.
+    at: Option<u64>,
+    /// Whether the value or the store has a time. Such a key is loaded again without a call.
+    pub(crate) is_set: bool,
+    /// Whether the scheduler has queued it at its key.
+    is_queued: bool,
+    /// The time for which the handler has last run.
+    fired: Option<u64>,
+    /// The attempts for that time, and when the next one may begin.
+    attempts: u32,
+    retry_at: u64,
+}
+
+type TimeFn<T> = dyn Fn(&T) -> Option<SystemTime> + Send + Sync;
+
+impl<T> Timers<T> {
+    pub(crate) fn new(
+        time: Box<TimeFn<T>>,
+        handler: Arc<dyn Fn(Entry<T>) -> Boxed<()> + Send + Sync>,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            time,
+            handler,
+            clock,
+            waiting: BTreeSet::new(),
+            wakes_at: 0,
+            sooner: Arc::default(),
+            repetitions: LogLimiter::new(1),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    fn time_of(&self, value: &T) -> Option<u64> {
+        let time = without_panic(|| (self.time)(value)).ok()??;
+        let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        Some(nanos.try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Moves the timer of a key, or takes it out of the waiting ones.
+    pub(crate) fn set(
+        &mut self,
+        partition: u32,
+        key: &Arc<str>,
+        timer: &mut Timer,
+        at: Option<u64>,
+    ) {
+        if timer.at == at {
+            return;
+        }
+        if let Some(old) = replace(&mut timer.at, at) {
+            self.waiting.remove(&(old, partition, key.clone()));
+        }
+        if let Some(at) = at {
+            self.waiting.insert((at, partition, key.clone()));
+            if at < self.wakes_at {
+                self.sooner.notify_one();
+            }
+        }
+    }
+}
+
+impl<T> Table<T> {
+    /// Evaluates the timer of a key. If the key is in use, its user does that at the end of its turn.
+    pub(crate) fn schedule(&mut self, partition: u32, cell: &Cell<T>, state: &mut State<T>) {
+        let Some(timers) = &mut self.timers else { return };
+        if state.is_lent || state.timer.is_queued || cell.turn.is_closed() {
+            return;
+        }
+        let has_store = self.save.is_some();
+        let is_outdated = state.is_outdated(self.partitions[partition as usize].era);
+        let timer = &mut state.timer;
+        let at = match state.value.as_ref().filter(|_| !is_outdated) {
+            Some(value) => {
+                let at = timers.time_of(value);
+                // Until the change is saved, the store may still have the former time.
+                timer.is_set = at.is_some() || (timer.is_set && has_store && state.is_changed);
+                if at == timer.fired { at.map(|at| at.max(timer.retry_at)) } else { at }
+            }
+            None => {
+                timer.is_set &= has_store;
+                timer.is_set.then_some(timer.retry_at)
+            }
+        };
+        timers.set(partition, &cell.key, timer, at);
+    }
+
+    pub(crate) fn has_timer(&self, value: &T) -> bool {
+        self.timers.as_ref().is_some_and(|timers| timers.time_of(value).is_some())
+    }
+
+    pub(crate) fn schedule_all(&mut self, partition: u32) {
+        if self.timers.is_some() {
+            for cell in Vec::from_iter(self.partitions[partition as usize].keys.values().cloned()) {
+                self.schedule(partition, &cell, &mut cell.state.lock());
+            }
+        }
+    }
+
+    /// Has a key loaded without a call, since it may have a timer and its value has not come along.
+    pub(crate) fn load_for_timer(&mut self, partition: u32, key: &str) {
+        if self.timers.is_some() && self.save.is_some() && self.tokens.is_held(partition) {
+            let cell = self.cell(partition, key);
+            let state = &mut *cell.state.lock();
+            state.timer.is_set = true;
+            self.schedule(partition, &cell, state);
+        }
+    }
+}
+
+/// Starts the timers that are due. Never returns.
+pub(crate) async fn run<T: Value>(holder: Arc<Holder<T>>) {
+    let running = Arc::new(Semaphore::new(MAX_RUNNING));
+    let sooner = holder.table.lock().timers.as_ref().expect(IS_SET).sooner.clone();
+    loop {
+        let changed = holder.changed.notified();
+        drop(running.acquire().await);
+        let (due, wait) = take_due(&holder, running.available_permits().min(MAX_BATCH));
+        for lease in due {
+            // A timer that waits for a busy key must not keep those of other keys from running.
+            let permit = lease.has_turn.then(|| running.clone().try_acquire_owned().ok()).flatten();
+            holder.clone().spawn(boxed(fire(lease, permit)));
+        }
+        consume_budget().await;
+        let woken = async {
+            tokio::select! {
+                biased;
+                () = sooner.notified() => (),
+                () = changed => (),
+            }
+        };
+        if !wait.is_zero() {
+            timeout(wait, woken).await.unwrap_or_default();
+        }
+    }
+}
+
+/// Queues up to so many timers at their keys. Also returns how long the scheduler may sleep.
+fn take_due<T>(holder: &Arc<Holder<T>>, max: usize) -> (Vec<Lease<T>>, Duration) {
+    // Without owners, this member may be on the smaller side of a split, and takes no calls either.
+    let may_fire = holder.owners.current().members().len() > 0;
+    let table = &mut *holder.table_at(Instant::now());
+    let timers = table.timers.as_mut().expect(IS_SET);
+    let now = timers.clock.unix_nanos();
+    let later = (now + 1, 0, Arc::from(""));
+    let is_here = |(_, partition, _): &(u64, u32, Arc<str>)| {
+        may_fire && table.tokens.access(*partition) == Access::Granted
+    };
+    let due = Vec::from_iter(timers.waiting.extract_if(..&later, is_here).take(max));
+    let next = timers.waiting.range(&later..).next().map_or(u64::MAX, |(at, ..)| *at);
+    let wait = if due.len() == max { 0 } else { (next - now).min(MAX_SLEEP.as_nanos() as u64) };
+    timers.wakes_at = now + wait;
+    let queue = |(_, partition, key): (u64, u32, Arc<str>)| {
+        let lease = Lease::new(holder, table, partition, &key);
+        let mut state = lease.cell.state.lock();
+        state.timer.at = None;
+        state.timer.is_queued = true;
+        drop(state);
+        lease
+    };
+    (due.into_iter().map(queue).collect(), Duration::from_nanos(wait))
+}
+
+/// Runs the handler in the key's turn, if the timer is still due then. The end of that turn schedules it again.
+async fn fire<T: Value>(mut lease: Lease<T>, _permit: Option<OwnedSemaphorePermit>) -> Option<()> {
+    let (holder, cell) = (lease.holder.clone(), lease.cell.clone());
+    lease.turn().await;
+    cell.state.lock().timer.is_queued = false;
+    let has_store = loop {
+        let found = match lease.enter(Instant::now()) {
+            Found::Moved => return None,
+            Found::Value { has_store } => break has_store,
+            // A call that was queued earlier has removed the key.
+            Found::Nothing if !cell.state.lock().timer.is_set => return None,
+            found => found,
+        };
+        cell.state.lock().timer.count_attempt(&holder.clock);
+        let report = |error: &BoxError| warn_of_repetition(&holder, &cell, &with_causes(&**error));
+        lease = store::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
+    };
+    let (handler, is_repeated) = {
+        let mut table = holder.table.lock();
+        let timers = table.timers.as_mut().expect(IS_SET);
+        let State { value, timer, .. } = &mut *cell.state.lock();
+        let at = timers.time_of(value.as_ref()?).filter(|at| *at <= holder.clock.unix_nanos());
+        let is_repeated = replace(&mut timer.fired, at) == at;
+        if at.is_none() || !is_repeated {
+            timer.attempts = 0;
+        }
+        at?;
+        timer.count_attempt(&holder.clock);
+        let handler = timers.handler.clone();
+        table.stats.fired_timers += 1;
+        (handler, is_repeated)
+    };
+    if is_repeated {
+        warn_of_repetition(
+            &holder,
+            &cell,
+            "its handler has not changed the time, or that was not saved",
+        );
+    }
+    let (entry, saved) = Entry::new(lease, has_store, None, Instant::now());
+    if timeout(HANDLER_TIMEOUT, handler(entry)).await.is_err() {
+        debug!(
+            placement = &*holder.name,
+            key = excerpt(&cell.key),
+            "the handler of a timer was dropped"
+        );
+    }
+    // The permit also covers the save, so that timers do not crowd the calls out of the store.
+    saved?.await.ok().map(drop)
+}
+
+impl Timer {
+    fn count_attempt(&mut self, clock: &Clock) {
+        self.attempts = self.attempts.saturating_add(1);
+        let wait = RETRY.wait(self.attempts, &mut rand::rng());
+        self.retry_at = clock.unix_nanos() + wait.as_nanos() as u64;
+    }
+}
+
+fn warn_of_repetition<T>(holder: &Holder<T>, cell: &Cell<T>, reason: &str) {
+    let mut table = holder.table.lock();
+    let unlogged = table.timers.as_mut().expect(IS_SET).repetitions.admit((), Instant::now());
+    drop(table);
+    if let Some(more) = unlogged {
+        warn!(
+            placement = &*holder.name,
+            key = excerpt(&cell.key),
+            reason,
+            "a timer is tried again{more}"
+        );
+    }
+}
+
+const IS_SET: &str = "invariant: the timers are never unset";
+/// The timers of idle keys that load, run or save at a time. Further ones wait.
+const MAX_RUNNING: usize = 4096;
+/// The timers that are started with one lock of the table.
+const MAX_BATCH: usize = 64;
+/// The time of day can be set, and goes on while the machine sleeps.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+/// A handler that takes longer is dropped, so that it does not block its key for good.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The waits before a timer is tried again for the same time.
+const RETRY: Retry = doubling(Duration::from_millis(100), Duration::from_secs(10));
