@@ -45,6 +45,16 @@ struct StatePage;
 #[doc = include_str!("../../docs/guide/shards.md")]
 struct ShardsPage;
 
+/// Compiles the code in docs/guide/timers-and-streams.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/timers-and-streams.md")]
+struct TimersAndStreamsPage;
+
+/// Compiles the code in docs/guide/singletons.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/singletons.md")]
+struct SingletonsPage;
+
 /// Compiles and runs the code in docs/guide/clients.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/clients.md")]

@@ -1,4 +1,4 @@
-//! Tests of the examples `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc`, `service` and `shards`.
+//! Tests of the examples `auctions`, `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -158,8 +158,9 @@ fn wrong_command_lines_say_what_is_right() {
 }
 
 #[test]
-fn shards_lose_nothing_while_all_holders_are_replaced() {
-    let mut shards = Example::start(env!("CARGO_BIN_EXE_shards"), &["300", "10000", "100"]);
-    shards.wait_for("nothing was lost");
-    shards.finish();
+fn auctions_lose_nothing_while_all_holders_are_replaced() {
+    let mut auctions = Example::start(env!("CARGO_BIN_EXE_auctions"), &["300", "30", "50"]);
+    auctions.wait_for("each watcher has got each event once");
+    auctions.wait_for("the janitor has");
+    auctions.finish();
 }
