@@ -16,6 +16,7 @@ pub struct CodecError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
+    OmittedField,
     OtherCodec,
     TooDeep,
     Unspecified,
@@ -31,6 +32,12 @@ impl CodecError {
     #[doc(hidden)]
     pub fn is_of_other_codec(&self) -> bool {
         self.kind == Kind::OtherCodec
+    }
+
+    /// Whether the value leaves out a field, which postcard cannot mark.
+    #[doc(hidden)]
+    pub fn is_of_omitted_field(&self) -> bool {
+        self.kind == Kind::OmittedField
     }
 
     /// Shortens the text and replaces control characters, since serde quotes the input in its errors.
@@ -59,7 +66,7 @@ impl CodecError {
 
     /// Returns the error for a form that only a self-describing codec carries.
     #[cold]
-    pub(crate) fn not_for_postcard(form: impl fmt::Display) -> Self {
+    fn not_for_postcard(form: impl fmt::Display) -> Self {
         Self::new(format_args!(
             "postcard cannot carry {form}; choose the default codec or Codec::MessagePack"
         ))
@@ -81,32 +88,16 @@ impl CodecError {
     }
 
     #[cold]
-    pub(crate) fn nil_in_some() -> Self {
-        Self::new("Some(None), Some(()) or the like would arrive as None; use an enum in its place")
+    pub(crate) fn omitted_field(field: &str) -> Self {
+        let form = format!("#[serde(skip_serializing_if)], which leaves out '{field}'");
+        Self { kind: Kind::OmittedField, ..Self::not_for_postcard(form) }
     }
 
     #[cold]
-    pub(crate) fn short_tuple() -> Self {
-        Self::new(
-            "a tuple struct or variant leaves out a field, so that later ones would take its place; name its \
-             fields, or remove #[serde(skip_serializing_if)]",
-        )
-    }
-
-    #[cold]
-    pub(crate) fn lost_part([of, name]: [&str; 2]) -> Self {
-        let separator = if name.is_empty() { "" } else { "::" };
+    pub(crate) fn unknown_extension(tag: i8) -> Self {
         Self::new(format_args!(
-            "'{of}{separator}{name}' would arrive as something else; give an untagged enum a tag, let its \
-             type read what it writes, or name Codec::MessagePack"
-        ))
-    }
-
-    #[cold]
-    pub(crate) fn renamed_field(field: &str) -> Self {
-        Self::new(format_args!(
-            "its type writes the field '{field}', but does not read it; use one name in both directions, or \
-             #[serde(skip)]"
+            "its extension type {tag} is no valid MessagePack for this version of the default codec; upgrade \
+             the receiver"
         ))
     }
 
@@ -121,7 +112,7 @@ impl CodecError {
             OutputError::SeqLengthUnknown => {
                 Self::not_for_postcard("#[serde(flatten)], or a collection of unknown length")
             }
-            OutputError::Custom(_) => Self::new("its type refuses to encode it"),
+            OutputError::Custom(error) => Self::new(error.message().unwrap_or_default()),
             error => Self::new(format_args!("postcard has failed: {error}")),
         }
     }

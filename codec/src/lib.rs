@@ -3,17 +3,13 @@
 mod error;
 mod limited_codec;
 
-mod check;
 mod flavors;
 mod json;
 mod limits;
 mod marked;
 mod message_pack;
-mod probe;
 #[cfg(test)]
 mod tests;
-mod trial;
-mod tried;
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -21,6 +17,9 @@ pub use error::CodecError;
 pub use limited_codec::LimitedCodec;
 
 /// How the values of a serde type are encoded. All members have to use the same codec under one name.
+///
+/// A value arrives as its `Deserialize` reads what its `Serialize` has written. The sender does not check that the
+/// two agree.
 ///
 /// # Limits
 ///
@@ -41,23 +40,23 @@ pub enum Codec {
     /// MessagePack with the names of fields and variants, for peers in other languages. Types change as with the
     /// default.
     ///
-    /// `Vec<u8>` is a list of numbers; `Bytes` is shorter. `Some(None)` and `Some(())` would arrive as `None`, so
-    /// encoding them is an error.
+    /// `Vec<u8>` is a list of numbers; `Bytes` is shorter. `Some(None)` and `Some(())` arrive as `None`.
     MessagePack,
     /// postcard, which is shorter and faster, but has no names.
     ///
     /// A changed type needs a new name, except for variants that are appended to an enum. A receiver cannot
     /// detect every change: fields or variants that have swapped places arrive as each other.
     ///
-    /// It cannot carry `flatten`, `skip_serializing_if`, a variant behind a skipped one, enums with `tag` or
-    /// `untagged`, or `serde_json::Value`. Encoding such a value is an error that names the cause. To find
-    /// that out, the sender visits each value before it encodes it, and decodes the first one of each shape.
+    /// The sender refuses `flatten`, and a named field that `skip_serializing_if` leaves out. The receiver refuses
+    /// enums with `tag` or `untagged`, and `serde_json::Value`. Do not skip a field in only one direction, and put
+    /// skipped variants last: later fields or variants may arrive as other ones, without an error.
     Postcard,
     /// JSON, for peers in other languages, such as a script behind `rumormill handle`. Types change as with
     /// the default.
     ///
     /// Bytes are a list of numbers. The keys of a map have to be strings, numbers or variants without content, and
-    /// floats have to be finite. Encoding another value, or `Some(None)`, is an error that names the cause.
+    /// floats have to be finite. Encoding another value is an error that names the cause. `Some(None)` and
+    /// `Some(())` arrive as `None`.
     Json,
     /// The default: MessagePack with the names of fields and variants, behind a mark of 19 bytes.
     ///
@@ -78,12 +77,9 @@ impl Codec {
     /// Appends the encoding of a value to `into`, and returns that.
     ///
     /// # Errors
-    /// The value has no encoding, exceeds a [limit](Self#limits), or would not arrive as it is.
+    /// The value has no encoding, or exceeds a [limit](Self#limits).
     #[inline]
-    pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
-    where
-        T: Serialize + DeserializeOwned,
-    {
+    pub fn encode<T: Serialize>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError> {
         self.with_max_depth(Self::DEFAULT_MAX_DEPTH).encode(value, into)
     }
 

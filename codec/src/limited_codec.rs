@@ -6,11 +6,11 @@ use postcard::ser_flavors::Size;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Codec, CodecError, check,
+    Codec, CodecError,
     flavors::{Append, Input},
     json,
     limits::Limits,
-    marked, message_pack, trial,
+    marked, message_pack,
 };
 
 /// A [`Codec`] with a chosen [limit of depth](Codec#limits). [`Codec::with_max_depth`] returns it.
@@ -26,15 +26,18 @@ impl LimitedCodec {
     /// # Errors
     /// As for [`Codec::encode`].
     #[inline]
-    pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        if self.codec != Codec::Postcard {
-            return trial::encode(self, value, into);
-        }
-        check::check(self, value)?;
-        self.write(value, into, &Limits::for_encoding(self))
+    pub fn encode<T: Serialize>(self, value: &T, mut into: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+        let limits = Limits::for_encoding(self);
+        let start = into.len();
+        let encoded = if self.codec == Codec::Postcard {
+            postcard::serialize_with_flavor(&limits.apply(value), Append(into))
+                .map_err(CodecError::of_postcard_encoder)
+        } else {
+            self.write_named(value, &mut into, &limits).map(|()| into)
+        };
+        let bytes = limits.check().and(encoded)?;
+        limits.check_elements(bytes.len() - start)?;
+        Ok(bytes)
     }
 
     /// Decodes a value that takes all of `bytes`.
@@ -43,15 +46,7 @@ impl LimitedCodec {
     /// As for [`Codec::decode`].
     #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
-        self.read(bytes, &Limits::for_decoding(self, bytes.len()))
-    }
-
-    #[inline]
-    pub(crate) fn read<T: DeserializeOwned>(
-        self,
-        bytes: &[u8],
-        limits: &Limits,
-    ) -> Result<T, CodecError> {
+        let limits = &Limits::for_decoding(self, bytes.len());
         let decoded = match self.codec {
             Codec::MarkedMessagePack => marked::decode(bytes, limits),
             // postcard would take the mark for the first bytes of an array.
@@ -68,23 +63,20 @@ impl LimitedCodec {
         decoded
     }
 
+    /// Returns the length of the encoding of a value.
+    #[doc(hidden)]
     #[inline]
-    pub(crate) fn write(
-        self,
-        value: &impl Serialize,
-        mut into: Vec<u8>,
-        limits: &Limits,
-    ) -> Result<Vec<u8>, CodecError> {
-        let start = into.len();
-        let encoded = if self.codec == Codec::Postcard {
-            postcard::serialize_with_flavor(&limits.apply(value), Append(into))
+    pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {
+        let limits = Limits::for_encoding(self);
+        let counted = if self.codec == Codec::Postcard {
+            postcard::serialize_with_flavor(&limits.apply(value), Size::default())
                 .map_err(CodecError::of_postcard_encoder)
         } else {
-            self.write_named(value, &mut into, limits).map(|()| into)
+            Counter::count(|into| self.write_named(value, into, &limits))
         };
-        let bytes = limits.check().and(encoded)?;
-        limits.check_elements(bytes.len() - start)?;
-        Ok(bytes)
+        let len = limits.check().and(counted)?;
+        limits.check_elements(len)?;
+        Ok(len)
     }
 
     /// Encodes a value with a codec other than postcard.
@@ -102,49 +94,6 @@ impl LimitedCodec {
             Codec::MessagePack => message_pack::encode(value, into),
             Codec::Postcard => unreachable!("invariant: postcard has no names"),
         }
-    }
-}
-
-/// The steps of `encode`, for shared values: their changes are checked, and their merges only encoded.
-#[doc(hidden)]
-impl LimitedCodec {
-    /// Checks that the encoding of a value would arrive as that value.
-    #[inline]
-    pub fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), CodecError> {
-        if self.codec == Codec::Postcard {
-            check::check(self, value)
-        } else {
-            self.encode(value, Vec::new()).map(drop)
-        }
-    }
-
-    /// Appends the encoding of a value to `into`, and returns that.
-    #[inline]
-    pub fn encode_unchecked<T: Serialize + DeserializeOwned>(
-        self,
-        value: &T,
-        into: Vec<u8>,
-    ) -> Result<Vec<u8>, CodecError> {
-        // There, the trial also chooses the form of `Some(None)`.
-        if self.codec == Codec::MarkedMessagePack {
-            return self.encode(value, into);
-        }
-        self.write(value, into, &Limits::for_encoding(self))
-    }
-
-    /// Returns the length of the encoding of a value. If the value has `Some(None)`, that may be shorter.
-    #[inline]
-    pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {
-        let limits = Limits::for_encoding(self);
-        let counted = if self.codec == Codec::Postcard {
-            postcard::serialize_with_flavor(&limits.apply(value), Size::default())
-                .map_err(CodecError::of_postcard_encoder)
-        } else {
-            Counter::count(|into| self.write_named(value, into, &limits))
-        };
-        let len = limits.check().and(counted)?;
-        limits.check_elements(len)?;
-        Ok(len)
     }
 }
 

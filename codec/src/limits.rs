@@ -10,10 +10,7 @@ mod tests;
 
 use std::{cell::Cell, hint::black_box};
 
-use crate::{
-    Codec, CodecError, LimitedCodec,
-    trial::{Shape, Trial},
-};
+use crate::{Codec, CodecError, LimitedCodec};
 
 /// The limits of one pass over one value.
 pub(crate) struct Limits {
@@ -23,10 +20,8 @@ pub(crate) struct Limits {
     /// The sum of the lengths of the lists and maps so far.
     elements: Cell<usize>,
     max_elements: usize,
-    /// It is kept here, since postcard drops the texts of errors, and a type may ignore an error.
+    /// It is kept here, since serde passes on only the text of an error, and a type may ignore an error.
     excess: Cell<Option<Excess>>,
-    shape: Shape,
-    trial: Option<Trial>,
 }
 
 /// The limit that a value has exceeded.
@@ -34,6 +29,8 @@ pub(crate) struct Limits {
 enum Excess {
     Depth,
     Elements,
+    /// postcard cannot mark that this field is left out.
+    OmittedField(&'static str),
     Stack,
 }
 
@@ -61,8 +58,6 @@ impl Limits {
             elements: Cell::new(0),
             max_elements: usize::MAX,
             excess: Cell::new(None),
-            shape: Shape::default(),
-            trial: None,
         }
     }
 
@@ -72,32 +67,14 @@ impl Limits {
     }
 
     #[inline]
-    pub(crate) fn with_shape(self, shape: Shape) -> Self {
-        Self { shape, ..self }
-    }
-
-    pub(crate) fn with_trial(self) -> Self {
-        Self { trial: Some(Trial::default()), ..self }
-    }
-
-    #[inline]
     pub(crate) fn max_depth(&self) -> u16 {
         self.max_depth
     }
 
-    #[inline]
-    pub(crate) fn shape(&self) -> &Shape {
-        &self.shape
-    }
-
-    #[inline]
-    pub(crate) fn into_shape(self) -> Shape {
-        self.shape
-    }
-
-    #[inline]
-    pub(crate) fn trial(&self) -> Option<&Trial> {
-        self.trial.as_ref()
+    /// Begins another pass over the same value. Fails if the last one has exceeded a limit.
+    pub(crate) fn restart(&self) -> Result<(), CodecError> {
+        self.elements.set(0);
+        self.check()
     }
 
     /// Wraps a value that is to be encoded, or a deserializer.
@@ -156,6 +133,7 @@ impl Limits {
                 "it is of another type, or has more than {MAX_SURPLUS_ELEMENTS} elements that take no \
                  bytes, which postcard cannot carry"
             )),
+            Excess::OmittedField(field) => CodecError::omitted_field(field),
             Excess::Stack => CodecError::too_much_stack(self.max_stack()),
         }
     }

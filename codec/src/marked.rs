@@ -3,6 +3,7 @@
 //! rmp-serde encodes it. Its decoder cannot look at a value before it consumes it, which `Some(None)` needs.
 
 mod decoder;
+mod fallback;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -15,7 +16,7 @@ use serde::{
     ser::{Error, Impossible},
 };
 
-use self::decoder::Decoder;
+use self::{decoder::Decoder, fallback::Fallback};
 use crate::{CodecError, limits::Limits, message_pack};
 
 /// Whether a payload is of the default codec.
@@ -55,9 +56,15 @@ pub(crate) fn encode(value: &impl Serialize, mut into: impl Write) -> Result<(),
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], limits: &Limits) -> Result<T, CodecError> {
     let bytes = bytes.strip_prefix(MARK).ok_or_else(CodecError::lacks_mark)?;
-    let mut decoder = Decoder::new(bytes, limits);
-    let value = T::deserialize(limits.apply(&mut decoder))?;
-    decoder.end().map(|()| value)
+    let mut fallback = Fallback::default();
+    loop {
+        let mut decoder = Decoder::new(bytes, limits, &mut fallback);
+        match T::deserialize(limits.apply(&mut decoder)) {
+            Ok(value) => return decoder.end().map(|()| value),
+            Err(_) if fallback.widen() => limits.restart()?,
+            Err(error) => return Err(error),
+        }
+    }
 }
 
 /// Whether a collection with these items is a list of bytes. A `TypeId` exists only for types that borrow nothing.

@@ -3,12 +3,12 @@
 //! Types get their readable forms, as in JSON. serde decodes whatever is inside `flatten` or a tagged enum as
 //! readable, so the compact form of an `IpAddr` would fail there.
 
-use std::io::Write;
+use std::{fmt, io::Write};
 
 use rmp_serde::{Deserializer, Serializer};
 use serde::{
     Deserialize, Serialize,
-    de::{DeserializeOwned, IgnoredAny},
+    de::{DeserializeOwned, Error, IgnoredAny, Unexpected, Visitor},
 };
 
 use crate::{CodecError, limits::Limits};
@@ -28,6 +28,29 @@ pub(crate) fn decode<T: DeserializeOwned>(
     // Its own limit of 1024 levels would override a raised one.
     deserializer.set_max_depth(u16::MAX.into());
     T::deserialize(limits.apply(&mut deserializer)).map_err(CodecError::new)
+}
+
+/// Reads a `u128` from a number, or from the 16 bytes that rmp-serde writes. rmp-serde would cast a negative number.
+pub(crate) struct U128Visitor;
+
+impl Visitor<'_> for U128Visitor {
+    type Value = u128;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("u128")
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<u128, E> {
+        Ok(number.into())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<u128, E> {
+        number.try_into().map_err(|_| E::invalid_value(Unexpected::Signed(number), &self))
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<u128, E> {
+        bytes.try_into().map(u128::from_be_bytes).map_err(|_| E::invalid_length(bytes.len(), &self))
+    }
 }
 
 /// Checks that the bytes are one whole value within the limit of depth. The decoder of a type does not count

@@ -1,14 +1,9 @@
 //! Tests of the codecs with the forms that serde has.
 
-use std::{
-    cell::Cell,
-    collections::{BTreeMap, HashMap},
-    fmt::Debug,
-    net::IpAddr,
-};
+use std::{collections::BTreeMap, fmt::Debug, net::IpAddr};
 
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::json;
 
 use crate::Codec::{Json, MarkedMessagePack, MessagePack, Postcard};
 
@@ -45,20 +40,13 @@ struct Flat {
     page: Page,
 }
 
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Document {
-    title: Option<String>,
-    body: Option<Value>,
-    orders: Vec<Order>,
-}
-
-/// Checks that the codecs with names carry a value, and that postcard refuses it each time for this cause.
+/// Checks that the codecs with names carry a value, and that postcard refuses it on one side for this cause.
 #[track_caller]
 fn needs_names<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, cause: &str) {
-    for _ in 0..2 {
-        let error = Postcard.encode(&value, Vec::new()).unwrap_err().to_string();
-        assert!(error.contains(cause) && error.contains("Codec::MessagePack"), "{error}");
-    }
+    let arrived =
+        Postcard.encode(&value, Vec::new()).and_then(|bytes| Postcard.decode::<T>(&bytes));
+    let error = arrived.unwrap_err().to_string();
+    assert!(error.contains(cause) && error.contains("Codec::MessagePack"), "{error}");
     for codec in [Json, MarkedMessagePack, MessagePack] {
         let bytes = codec.encode(&value, Vec::new()).unwrap();
         assert_eq!(codec.with_max_depth(128).encoded_len(&value), Ok(bytes.len()));
@@ -68,8 +56,6 @@ fn needs_names<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: T, ca
 
 #[test]
 fn postcard_names_what_it_cannot_carry_and_message_pack_carries_it() {
-    needs_names(Order::Flush, "would arrive as Order::Delete");
-    needs_names(Order::Delete, "skips fields or variants");
     needs_names(json!({"a": [1, null]}), "serde_json::Value");
     needs_names(Tagged::Dial { host: [10, 0, 0, 1].into() }, "#[serde(tag)]");
     needs_names(Untagged::Number(1), "#[serde(untagged)]");
@@ -82,86 +68,53 @@ fn postcard_names_what_it_cannot_carry_and_message_pack_carries_it() {
 }
 
 #[test]
-fn a_branch_is_checked_even_if_other_values_of_its_type_have_passed() {
-    let passing = Document { title: Some("a".into()), body: None, orders: vec![Order::Read] };
-    Postcard.encode(&passing, Vec::new()).unwrap();
-    needs_names(Document { body: Some(json!(1)), ..Document::default() }, "serde_json::Value");
-    needs_names(Document { orders: vec![Order::Read, Order::Flush], ..passing }, "Order::Delete");
-}
-
-#[test]
-fn postcard_carries_what_a_type_refuses_converts_or_omits_by_its_own_rules() {
-    /// Only the receiver knows the tenants.
-    #[derive(Serialize, Deserialize)]
-    #[serde(try_from = "u32")]
-    struct Tenant(u32);
-
-    impl TryFrom<u32> for Tenant {
-        type Error = &'static str;
-
-        fn try_from(_: u32) -> Result<Self, Self::Error> {
-            Err("there is no such tenant")
-        }
-    }
-
-    #[derive(Serialize, Deserialize)]
-    enum Level {
-        Info,
-        Verbose,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    struct Line(#[serde(deserialize_with = "as_info")] Level);
-
-    fn as_info<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
-        Level::deserialize(deserializer).map(|_| Level::Info)
-    }
-
-    #[derive(Serialize, Deserialize)]
-    struct Draft {
-        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
-        id: Option<u32>,
-        len: u8,
-    }
-
-    assert_eq!(Postcard.encode(&Tenant(7), Vec::new()), Ok(vec![7]));
-    assert_eq!(Postcard.encode(&Line(Level::Verbose), Vec::new()), Ok(vec![1]));
-    assert_eq!(Postcard.encode(&Draft { id: None, len: 3 }, Vec::new()), Ok(vec![3]));
-
-    // A refusal by the type does not count as a trial of the other branches.
-    Postcard.encode(&(Order::Flush, Some(Tenant(7))), Vec::new()).unwrap();
-    Postcard.encode(&(Order::Flush, None::<Tenant>), Vec::new()).unwrap_err();
-}
-
-#[test]
 fn postcard_refuses_an_omitted_field_even_if_the_rest_happens_to_decode() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Shifted(Page, u8, Vec<u8>);
 
     needs_names(Shifted(Page::default(), 0, vec![0]), "leaves out 'limit'");
     needs_names(Shifted(Page::default(), 1, vec![0, 0]), "leaves out 'limit'");
+    assert!(Postcard.encode(&Page::default(), Vec::new()).unwrap_err().is_of_omitted_field());
 }
 
 #[test]
-fn only_the_first_value_with_a_branch_is_decoded_on_trial() {
-    thread_local!(static DECODED: Cell<u32> = const { Cell::new(0) });
-
+fn a_value_is_encoded_without_a_decoder() {
     #[derive(Serialize)]
-    struct Counted(HashMap<u32, Result<u8, String>>);
-
-    impl<'de> Deserialize<'de> for Counted {
-        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            DECODED.set(DECODED.get() + 1);
-            HashMap::deserialize(deserializer).map(Self)
-        }
+    struct Report {
+        limit: Option<Option<u8>>,
+        order: Order,
     }
 
-    for len in 2..100 {
-        let entry = |key| (key, if key % 2 == 0 { Ok(1) } else { Err("odd".into()) });
-        let value = Counted((0..len).map(entry).collect());
-        assert_eq!(Postcard.encode(&value, Vec::new()).ok(), postcard::to_vec(&value).ok());
+    for codec in [Json, MarkedMessagePack, MessagePack, Postcard] {
+        codec.encode(&Report { limit: Some(None), order: Order::Read }, Vec::new()).unwrap();
     }
-    assert_eq!(DECODED.get(), 1);
+}
+
+#[test]
+fn json_and_message_pack_write_a_nil_inside_some_as_a_plain_one() {
+    for codec in [Json, MessagePack] {
+        let bytes = codec.encode(&Some(None::<u8>), Vec::new()).unwrap();
+        assert_eq!(codec.decode(&bytes), Ok(None::<Option<u8>>));
+    }
+}
+
+#[test]
+fn message_pack_refuses_a_negative_number_for_a_u128() {
+    for number in [-1, -33, -129, -32_769, i64::MIN] {
+        let bytes = MessagePack.encode(&number, Vec::new()).unwrap();
+        let error = MessagePack.decode::<u128>(&bytes).unwrap_err();
+        assert!(error.to_string().contains("expected u128"), "{error}");
+        MessagePack.decode::<Option<u128>>(&bytes).unwrap_err();
+        assert_eq!(MessagePack.decode(&bytes), Ok(i128::from(number)));
+    }
+    // Peers in other languages may write a positive number with a signed marker.
+    for bytes in [&b"\x07"[..], b"\xcc\x07", b"\xd0\x07"] {
+        assert_eq!(MessagePack.decode(bytes), Ok(7_u128));
+    }
+    for number in [0, 7, u128::MAX] {
+        let bytes = MessagePack.encode(&Some(number), Vec::new()).unwrap();
+        assert_eq!(MessagePack.decode(&bytes), Ok(Some(number)));
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use serde::de::{
 };
 
 use super::{Level, Nested};
-use crate::trial::Tuple;
+use crate::{Codec, message_pack::U128Visitor};
 
 /// The visitor of a value that may have parts. The length of a collection is what the input claims.
 struct NestedVisitor<'a, V, const IS_COLLECTION: bool> {
@@ -22,12 +22,6 @@ impl<'a> Level<'a> {
         inner: V,
     ) -> NestedVisitor<'a, V, IS_COLLECTION> {
         NestedVisitor { inner, level: self }
-    }
-
-    /// Wraps the visitor of a tuple struct or variant.
-    #[inline]
-    fn tuple<V>(self, len: usize, inner: V) -> NestedVisitor<'a, Tuple<'a, V>, false> {
-        self.visitor(Tuple { inner, len, trial: self.limits.trial() })
     }
 
     /// Returns the level of the parts of a value. The containers of MessagePack and JSON are counted by their decoders.
@@ -74,7 +68,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Nested<'_, D> {
     leaves! {
         deserialize_bool deserialize_char deserialize_f32 deserialize_f64
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
-        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf
         deserialize_unit deserialize_identifier
     }
@@ -93,18 +87,16 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Nested<'_, D> {
         deserialize_unit_struct(name: Name)
         deserialize_newtype_struct(name: Name)
         deserialize_tuple(len: usize)
+        deserialize_tuple_struct(name: Name, len: usize)
         deserialize_struct(name: Name, fields: &'static [Name])
         deserialize_enum(name: Name, variants: &'static [Name])
     }
 
-    #[inline]
-    fn deserialize_tuple_struct<V: Visitor<'de>>(
-        self,
-        name: Name,
-        len: usize,
-        visitor: V,
-    ) -> Result<V::Value, D::Error> {
-        self.inner.deserialize_tuple_struct(name, len, self.level.tuple(len, visitor))
+    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if self.level.limits.codec == Codec::MessagePack {
+            return visitor.visit_u128(self.inner.deserialize_any(U128Visitor)?);
+        }
+        self.inner.deserialize_u128(visitor)
     }
 
     fn is_human_readable(&self) -> bool {
@@ -242,13 +234,9 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Nested<'_, A> {
         self.inner.newtype_variant_seed(self.level.below()?.wrap(seed))
     }
 
-    #[inline]
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
-        self.inner.tuple_variant(len, self.level.tuple(len, visitor))
-    }
-
     with_parts! {
         is_collection: false;
+        tuple_variant(len: usize)
         struct_variant(fields: &'static [Name])
     }
 }

@@ -1,4 +1,4 @@
-//! Applies the limits between a value and a serializer, notes its shape, and writes the default codec's extensions.
+//! Applies the limits between a value and a serializer, and writes the default codec's extensions.
 
 use std::fmt::Display;
 
@@ -7,11 +7,10 @@ use serde::{
     ser::{self, Error},
 };
 
-use super::{Level, Nested};
+use super::{Excess, Level, Nested};
 use crate::{
     Codec,
     marked::{Extension, is_byte, to_byte},
-    trial::Part,
 };
 
 impl<T: Serialize + ?Sized> Serialize for Nested<'_, &T> {
@@ -33,12 +32,10 @@ macro_rules! leaves {
 
 /// Defines the methods for values that have one part.
 macro_rules! wrappers {
-    ($($method:ident($($arg:ident: $type:ty),*), containers: $containers:literal,
-        part: $names:expr, $number:expr;)*) => {$(
+    ($($method:ident($($arg:ident: $type:ty),*), containers: $containers:literal;)*) => {$(
         #[inline]
         fn $method<T: Serialize + ?Sized>(self, $($arg: $type,)* value: &T) -> Result<S::Ok, S::Error> {
             let level = self.level.enter($containers).map_err(S::Error::custom)?;
-            self.add_name($names, $number);
             self.inner.$method($($arg,)* &level.wrap(value))
         }
     )*};
@@ -46,12 +43,10 @@ macro_rules! wrappers {
 
 /// Defines the methods for values whose type fixes the number of their parts.
 macro_rules! records {
-    ($($method:ident($($arg:ident: $type:ty),*) -> $parts:ident, containers: $containers:literal
-        $(, names: $names:expr)?;)*) => {$(
+    ($($method:ident($($arg:ident: $type:ty),*) -> $parts:ident, containers: $containers:literal;)*) => {$(
         #[inline]
         fn $method(self, $($arg: $type,)* len: usize) -> Result<Self::$parts, S::Error> {
             let level = self.level.enter($containers).map_err(S::Error::custom)?;
-            $(self.add_record($names, len);)?
             Ok(level.wrap(self.inner.$method($($arg,)* len)?))
         }
     )*};
@@ -89,32 +84,25 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
         serialize_i32(value: i32) serialize_u32(value: u32)
         serialize_i64(value: i64) serialize_u64(value: u64)
         serialize_str(value: &str)
+        serialize_unit_variant(of: Name, index: u32, name: Name)
     }
 
     wrappers! {
-        serialize_newtype_struct(name: Name), containers: 0, part: [name, ""], 0;
-        serialize_newtype_variant(of: Name, index: u32, name: Name), containers: 1, part: [of, name], index;
+        serialize_newtype_struct(name: Name), containers: 0;
+        serialize_newtype_variant(of: Name, index: u32, name: Name), containers: 1;
     }
 
     records! {
         serialize_tuple() -> SerializeTuple, containers: 1;
-        serialize_tuple_struct(name: Name) -> SerializeTupleStruct, containers: 1, names: [name, ""];
-        serialize_struct(name: Name) -> SerializeStruct, containers: 1, names: [name, ""];
-        serialize_tuple_variant(of: Name, index: u32, name: Name) -> SerializeTupleVariant, containers: 2,
-            names: [of, name];
-        serialize_struct_variant(of: Name, index: u32, name: Name) -> SerializeStructVariant, containers: 2,
-            names: [of, name];
+        serialize_tuple_struct(name: Name) -> SerializeTupleStruct, containers: 1;
+        serialize_struct(name: Name) -> SerializeStruct, containers: 1;
+        serialize_tuple_variant(of: Name, index: u32, name: Name) -> SerializeTupleVariant, containers: 2;
+        serialize_struct_variant(of: Name, index: u32, name: Name) -> SerializeStructVariant, containers: 2;
     }
 
     collections! {
         serialize_seq -> SerializeSeq;
         serialize_map -> SerializeMap;
-    }
-
-    #[inline]
-    fn serialize_unit_variant(self, of: Name, index: u32, name: Name) -> Result<S::Ok, S::Error> {
-        self.add_name([of, name], index);
-        self.inner.serialize_unit_variant(of, index, name)
     }
 
     #[inline]
@@ -186,14 +174,13 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     }
 
     fn serialize_unit_struct(self, name: Name) -> Result<S::Ok, S::Error> {
-        self.add_name([name, ""], 0);
-        match self.level.limits.codec {
-            Codec::Json => return self.nil(|inner| inner.serialize_unit_struct(name)),
-            // It is an empty array there.
-            Codec::MarkedMessagePack | Codec::MessagePack => {
-                self.level.enter(1).map_err(S::Error::custom)?;
-            }
-            Codec::Postcard => (),
+        if matches!(self.level.limits.codec, Codec::MarkedMessagePack | Codec::MessagePack) {
+            self.level.enter(1).map_err(S::Error::custom)?;
+        }
+        // rmp-serde writes an empty array, but inside `untagged` serde reads a unit struct only from a nil. Directly
+        // inside `Some` it stays an array, which no type takes for `None`.
+        if self.is_marked() && self.level.somes == 0 {
+            return self.inner.serialize_unit();
         }
         self.inner.serialize_unit_struct(name)
     }
@@ -207,37 +194,17 @@ impl<'a, S: Serializer> Serializer for Nested<'a, S> {
     }
 }
 
-impl<S> Nested<'_, S> {
+impl<S: Serializer> Nested<'_, S> {
     #[inline]
     fn is_marked(&self) -> bool {
         self.level.limits.codec == Codec::MarkedMessagePack
     }
 
-    #[inline]
-    fn add_record(&self, names: [Name; 2], number: usize) {
-        let limits = self.level.limits;
-        // postcard has a check of its own.
-        if limits.codec != Codec::Postcard {
-            limits.shape.add_part(limits.codec, Part { names, number });
-        }
-    }
-
-    /// Notes a part without fields. Only the default codec looks for those on trial.
-    #[inline]
-    fn add_name(&self, names: [Name; 2], index: u32) {
-        if self.is_marked() {
-            self.add_record(names, index as usize);
-        }
-    }
-}
-
-impl<S: Serializer> Nested<'_, S> {
     /// Writes `None` or `()`. MessagePack and JSON have one nil for both, and write nothing for a `Some` around it.
     #[inline]
     fn nil(self, plain: impl FnOnce(S) -> Result<S::Ok, S::Error>) -> Result<S::Ok, S::Error> {
-        let Level { limits, somes, .. } = self.level;
-        limits.shape.add_somes(somes);
-        if somes == 0 || !self.is_marked() || limits.shape.has_plain_nils {
+        let somes = self.level.somes;
+        if somes == 0 || !self.is_marked() {
             return plain(self.inner);
         }
         let somes = u8::try_from(somes).map_err(|_| S::Error::custom(TOO_MANY_SOMES))?;
@@ -267,8 +234,10 @@ macro_rules! parts {
             })+
 
             $(fn $skip(&mut self, name: Name) -> Result<(), S::Error> {
-                // Values that leave out equally many fields may still leave out different ones.
-                self.add_name([name, ""], 0);
+                let limits = self.level.limits;
+                if limits.codec == Codec::Postcard {
+                    limits.refuse(Excess::OmittedField(name)).map_err(S::Error::custom)?;
+                }
                 self.inner.$skip(name)
             })?
 

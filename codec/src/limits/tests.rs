@@ -153,7 +153,7 @@ fn a_type_with_large_frames_is_refused_before_the_stack_ends() {
 
     let wide = (0..60).fold(Wide(Vec::new()), |inner, _| Wide(vec![inner]));
     for codec in [Postcard, MarkedMessagePack, MessagePack] {
-        let bytes = codec.with_max_depth(128).encode_unchecked(&wide, Vec::new()).unwrap();
+        let bytes = codec.encode(&wide, Vec::new()).unwrap();
         let error = codec.decode::<Wide>(&bytes).unwrap_err();
         assert!(error.is_too_deep() && error.to_string().contains("1024 KiB of stack"), "{error}");
     }

@@ -1,27 +1,33 @@
 //! Presents the tokens of the default codec to a type, in one pass.
 
-use rmp::Marker;
+use std::{iter::once, str::FromStr};
+
 use serde::{
     Deserialize, Deserializer,
     de::{
-        DeserializeSeed, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected,
-        VariantAccess, Visitor,
-        value::{BorrowedStrDeserializer, SeqDeserializer},
+        DeserializeSeed, EnumAccess, Error, MapAccess, SeqAccess, Unexpected, VariantAccess,
+        Visitor,
+        value::{BorrowedStrDeserializer, MapDeserializer, SeqDeserializer},
     },
     forward_to_deserialize_any,
 };
 
-use super::token::{Token, Tokens};
+use super::{
+    fallback::Fallback,
+    token::{Token, Tokens},
+};
 use crate::{CodecError, limits::Limits};
 
-#[derive(Clone)]
 pub(super) struct Decoder<'de> {
     tokens: Tokens<'de>,
     /// The arrays and maps that are open.
     depth: u16,
     /// How many `Some` of the next token, a [`Token::SomeNil`], the type has taken.
     somes: u8,
+    /// How many bytes remained at the start of the last key of a map.
+    key_start: usize,
     limits: &'de Limits,
+    fallback: &'de mut Fallback,
 }
 
 /// The elements of an array or the entries of a map that remain.
@@ -37,8 +43,8 @@ type Name = &'static str;
 
 impl<'de> Decoder<'de> {
     #[inline]
-    pub(super) fn new(input: &'de [u8], limits: &'de Limits) -> Self {
-        Self { tokens: Tokens(input), depth: 0, somes: 0, limits }
+    pub(super) fn new(input: &'de [u8], limits: &'de Limits, fallback: &'de mut Fallback) -> Self {
+        Self { tokens: Tokens(input), depth: 0, somes: 0, key_start: usize::MAX, limits, fallback }
     }
 
     #[inline]
@@ -58,10 +64,18 @@ impl<'de> Decoder<'de> {
         self.tokens.next().map(|_| Token::Nil)
     }
 
+    /// Visits the next token as it is.
+    #[inline(never)]
+    fn visit_next<V: Visitor<'de>>(&mut self, visitor: V) -> Decoded<V::Value> {
+        let token = self.next()?;
+        self.visit(token, visitor)
+    }
+
     fn visit<V: Visitor<'de>>(&mut self, token: Token<'de>, visitor: V) -> Decoded<V::Value> {
         match token {
             Token::Nil => visitor.visit_unit(),
-            Token::SomeNil => visitor.visit_some(self),
+            Token::SomeNil if self.fallback.use_some::<V::Value>() => visitor.visit_some(self),
+            Token::SomeNil => self.skip_somes().and_then(|()| visitor.visit_unit()),
             Token::Bool(value) => visitor.visit_bool(value),
             Token::Unsigned(number) => visitor.visit_u64(number),
             Token::Signed(number) => visitor.visit_i64(number),
@@ -74,6 +88,9 @@ impl<'de> Decoder<'de> {
             Token::ByteList(bytes) => self.parts(0, |_| visit_byte_list(bytes, visitor)),
             Token::Array(len) => self.parts(len, |parts| visitor.visit_seq(parts)),
             Token::Map(len) => self.parts(len, |parts| visitor.visit_map(parts)),
+            Token::Unknown(tag) => {
+                visit_placeholder(visitor).map_err(|_| CodecError::unknown_extension(tag))
+            }
         }
     }
 
@@ -97,38 +114,56 @@ impl<'de> Decoder<'de> {
         Ok(value)
     }
 
-    /// Returns a field of the next value that a struct with these fields ignores, if it misses another one. Its type
-    /// then writes a field under another name than it reads.
+    /// Takes what remains of a [`Token::SomeNil`].
     #[cold]
-    fn renamed_field(mut self, of: Name, fields: &[Name]) -> Decoded<Option<&'de str>> {
-        let Token::Map(len) = self.next()? else { return Ok(None) };
-        let mut known = 0;
-        let mut unknown = None;
-        for _ in 0..len {
-            let name = <&str>::deserialize(&mut self)?;
-            // A struct with `tag` writes its own name as a further field.
-            let is_tag = matches!(self.clone().next()?, Token::Str(text) if text == of);
-            IgnoredAny::deserialize(&mut self)?;
-            if fields.contains(&name) {
-                known += 1;
-            } else if !is_tag {
-                unknown = Some(name);
-            }
+    fn skip_somes(&mut self) -> Decoded<()> {
+        self.somes = 0;
+        self.tokens.next().map(drop)
+    }
+
+    /// Takes a key that is a string, and parses it. JSON has only such keys, so a type may write a key as a string and
+    /// read it as a number, or the reverse, as when it passes through `serde_json::Value`.
+    #[cold]
+    fn parse_key<T: FromStr>(&mut self) -> Option<T> {
+        let is_key = self.key_start == self.tokens.0.len();
+        self.tokens.next_if(|rest, marker| rest.str(marker).filter(|_| is_key)?.parse().ok())
+    }
+
+    /// Takes a key that is a number or a `bool`, and returns it as a string.
+    #[cold]
+    fn format_key(&mut self) -> Option<String> {
+        if self.key_start != self.tokens.0.len() {
+            return None;
         }
-        Ok(unknown.filter(|_| known < fields.len()))
+        let mut rest = self.tokens;
+        let key = match rest.next().ok()? {
+            Token::Bool(value) => value.to_string(),
+            Token::Unsigned(number) => number.to_string(),
+            Token::Signed(number) => number.to_string(),
+            Token::I128(bytes) => i128::from_be_bytes(*bytes).to_string(),
+            Token::U128(bytes) => u128::from_be_bytes(*bytes).to_string(),
+            Token::F32(number) => format!("{number:?}"),
+            Token::F64(number) => format!("{number:?}"),
+            _ => return None,
+        };
+        self.tokens = rest;
+        Some(key)
     }
 }
 
 /// Defines the methods for values without parts. Each visits just the type that it is asked for if the value fits,
 /// since a visitor that was written for postcard may take no other.
 macro_rules! leaves {
-    ($($method:ident: $parse:ident -> $visit:ident;)*) => {$(
+    ($($method:ident: $parse:ident -> $visit:ident $(, key: $key:ident -> $visit_key:ident)?;)*) => {$(
         #[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
-            match self.tokens.next_if(|rest, marker| rest.$parse(marker)?.try_into().ok()) {
-                Some(value) => visitor.$visit(value),
-                None => self.deserialize_any(visitor),
+            if let Some(value) = self.tokens.next_if(|rest, marker| rest.$parse(marker)?.try_into().ok()) {
+                return visitor.$visit(value);
             }
+            $(if let Some(key) = self.$key() {
+                return visitor.$visit_key(key);
+            })?
+            self.visit_next(visitor)
         }
     )*};
 }
@@ -138,35 +173,56 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline(never)]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
-        let token = self.next()?;
-        self.visit(token, visitor)
+        match self.next()? {
+            Token::Bytes(bytes) if !self.fallback.use_binary() => {
+                self.visit(Token::ByteList(bytes), visitor)
+            }
+            // serde cannot buffer these, even for a field that it then ignores.
+            Token::I128(_) | Token::U128(_) if !self.fallback.use_binary() => {
+                visit_placeholder(visitor).map_err(|_| {
+                    CodecError::new("its type does not take an integer beyond 64 bits there")
+                })
+            }
+            token => self.visit(token, visitor),
+        }
     }
 
     leaves! {
-        deserialize_i8: signed -> visit_i8;
-        deserialize_i16: signed -> visit_i16;
-        deserialize_i32: signed -> visit_i32;
-        deserialize_i64: signed -> visit_i64;
-        deserialize_i128: signed -> visit_i128;
-        deserialize_u8: unsigned -> visit_u8;
-        deserialize_u16: unsigned -> visit_u16;
-        deserialize_u32: unsigned -> visit_u32;
-        deserialize_u64: unsigned -> visit_u64;
-        deserialize_u128: unsigned -> visit_u128;
-        deserialize_f32: f32 -> visit_f32;
-        deserialize_f64: f64 -> visit_f64;
-        deserialize_str: str -> visit_borrowed_str;
-        deserialize_string: str -> visit_borrowed_str;
+        deserialize_bool: bool -> visit_bool, key: parse_key -> visit_bool;
+        deserialize_i8: signed -> visit_i8, key: parse_key -> visit_i8;
+        deserialize_i16: signed -> visit_i16, key: parse_key -> visit_i16;
+        deserialize_i32: signed -> visit_i32, key: parse_key -> visit_i32;
+        deserialize_i64: signed -> visit_i64, key: parse_key -> visit_i64;
+        deserialize_i128: signed -> visit_i128, key: parse_key -> visit_i128;
+        deserialize_u8: unsigned -> visit_u8, key: parse_key -> visit_u8;
+        deserialize_u16: unsigned -> visit_u16, key: parse_key -> visit_u16;
+        deserialize_u32: unsigned -> visit_u32, key: parse_key -> visit_u32;
+        deserialize_u64: unsigned -> visit_u64, key: parse_key -> visit_u64;
+        deserialize_u128: unsigned -> visit_u128, key: parse_key -> visit_u128;
+        deserialize_f32: f32 -> visit_f32, key: parse_key -> visit_f32;
+        deserialize_f64: f64 -> visit_f64, key: parse_key -> visit_f64;
+        deserialize_str: str -> visit_borrowed_str, key: format_key -> visit_string;
+        deserialize_string: str -> visit_borrowed_str, key: format_key -> visit_string;
         deserialize_identifier: str -> visit_borrowed_str;
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+        self.visit_next(visitor)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
+        self.visit_next(visitor)
     }
 
     #[inline]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
         let is_none = match self.tokens.somes() {
-            Some(_) => matches!(self.next()?, Token::Nil),
-            None => {
-                self.tokens.next_if(|_, marker| (marker == Marker::Null).then_some(())).is_some()
-            }
+            Some(_) => match self.next()? {
+                Token::Nil => true,
+                _ if self.fallback.use_some::<V::Value>() => false,
+                _ => self.skip_somes().map(|()| true)?,
+            },
+            None => self.tokens.skip_nil(),
         };
         if is_none { visitor.visit_none() } else { visitor.visit_some(self) }
     }
@@ -178,7 +234,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Decoded<V::Value> {
         match self.next()? {
-            Token::Array(0) => self.parts(0, |_| visitor.visit_unit()),
+            Token::Nil | Token::Array(0) => self.parts(0, |_| visitor.visit_unit()),
             token => self.visit(token, visitor),
         }
     }
@@ -195,14 +251,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        name: Name,
+        _: Name,
         fields: &'static [Name],
         visitor: V,
     ) -> Decoded<V::Value> {
-        if let Some(trial) = self.limits.trial()
-            && let Ok(Some(field)) = self.clone().renamed_field(name, fields)
-        {
-            trial.note_loss(CodecError::renamed_field(field));
+        // A unit struct may gain fields that have defaults.
+        if self.tokens.skip_nil() {
+            return self.visit(Token::Array(0), visitor);
         }
         match self.next()? {
             Token::Map(len) => self.parts(len, |parts| {
@@ -232,7 +287,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     }
 
     forward_to_deserialize_any! {
-        bool char bytes byte_buf unit tuple tuple_struct map ignored_any
+        char unit tuple tuple_struct map ignored_any
     }
 }
 
@@ -257,13 +312,16 @@ impl<'de> MapAccess<'de> for Parts<'_, 'de> {
 
     #[inline]
     fn next_key_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Decoded<Option<T::Value>> {
-        if self.left > 0
-            && let Some(field) = self.fields.split_off_first()
+        if self.left == 0 {
+            return Ok(None);
+        }
+        if let Some(field) = self.fields.split_off_first()
             && self.decoder.tokens.skip_name(field)
         {
             self.left -= 1;
             return seed.deserialize(BorrowedStrDeserializer::new(field)).map(Some);
         }
+        self.decoder.key_start = self.decoder.tokens.0.len();
         self.next_element_seed(seed)
     }
 
@@ -319,4 +377,11 @@ impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
 #[inline]
 fn visit_byte_list<'de, V: Visitor<'de>>(bytes: &[u8], visitor: V) -> Decoded<V::Value> {
     SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
+}
+
+/// Visits a stand-in for a value that only an ignored field may have. Inside `tag`, `untagged` and `flatten`, serde
+/// buffers a field before it knows that, so the stand-in is a form that it can buffer and that no real type reads.
+#[cold]
+fn visit_placeholder<'de, V: Visitor<'de>>(visitor: V) -> Decoded<V::Value> {
+    visitor.visit_newtype_struct(MapDeserializer::new(once(((), ()))))
 }

@@ -1,5 +1,8 @@
 //! Tests of the default codec: what it carries, how its types may change, and that no other codec mistakes it.
 
+mod attributes;
+mod forms;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt::Debug,
@@ -33,6 +36,16 @@ fn convert<To: Sample>(from: impl Sample) -> Result<To, CodecError> {
 fn carries<T: Sample>(value: T) {
     assert_eq!(Marked.decode::<T>(&encode(&value)), Ok(value));
 }
+
+/// Derives what a [`Sample`] needs for each of the types.
+macro_rules! types {
+    ($($item:item)*) => {$(
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        $item
+    )*};
+}
+
+use types;
 
 /// It is written as `bin`, as `bytes::Bytes` is.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -79,6 +92,7 @@ fn the_types_of_fields_may_change_if_their_values_fit() {
     assert_eq!(convert(250_u128), Ok(250_u8));
     assert_eq!(convert(-1_i8), Ok(-1_i128));
     assert_eq!(convert(7_u8), Ok(Some(7_u8)));
+    assert_eq!(convert(Some(None::<u8>)), Ok(None::<u8>));
     assert_eq!(convert(vec![200_u8]), Ok(vec![200_u32]));
     assert_eq!(convert(vec![200_u32]), Ok(vec![200_u8]));
     assert_eq!(convert(vec![200_u8]), Ok(Bytes(vec![200])));
@@ -92,7 +106,6 @@ fn the_types_of_fields_may_change_if_their_values_fit() {
     convert::<i128>(u128::MAX).unwrap_err();
     convert::<[u8; 2]>(vec![1_u8; 3]).unwrap_err();
     convert::<(u8, u8)>((1, 2, 3)).unwrap_err();
-    convert::<Option<u8>>(Some(None::<u8>)).unwrap_err();
     convert::<Shape>(0_u8).unwrap_err();
 }
 
@@ -144,6 +157,8 @@ macro_rules! random {
         }
     )*};
 }
+
+use random;
 
 fn draw<T: Random>(rng: &mut StdRng) -> T {
     T::random(rng)

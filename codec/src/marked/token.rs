@@ -27,6 +27,8 @@ pub(super) enum Token<'de> {
     ByteList(&'de [u8]),
     Array(usize),
     Map(usize),
+    /// An extension type of a later version.
+    Unknown(i8),
 }
 
 /// The bytes that remain.
@@ -59,6 +61,17 @@ impl<'de> Tokens<'de> {
             _ => None,
         };
         self.next_if(is_name).is_some()
+    }
+
+    /// Takes the next token if it is a plain nil.
+    #[inline]
+    pub(super) fn skip_nil(&mut self) -> bool {
+        self.next_if(|_, marker| (marker == Null).then_some(())).is_some()
+    }
+
+    #[inline]
+    pub(super) fn bool(&mut self, marker: Marker) -> Option<bool> {
+        matches!(marker, True | False).then_some(marker == True)
     }
 
     #[inline]
@@ -139,11 +152,12 @@ impl<'de> Tokens<'de> {
         let len = self.len(marker)?;
         let [tag] = self.array()?;
         let data = self.0.split_off(..len)?;
-        match (Extension::of_tag(tag)?, data) {
-            (Extension::ByteList, _) => Some(Token::ByteList(data)),
-            (Extension::SomeNil, _) => (marker == FixExt1).then_some(Token::SomeNil),
-            (Extension::I128, _) => data.try_into().ok().map(Token::I128),
-            (Extension::U128, _) => data.try_into().ok().map(Token::U128),
+        match Extension::of_tag(tag) {
+            Some(Extension::ByteList) => Some(Token::ByteList(data)),
+            Some(Extension::SomeNil) => (marker == FixExt1).then_some(Token::SomeNil),
+            Some(Extension::I128) => data.try_into().ok().map(Token::I128),
+            Some(Extension::U128) => data.try_into().ok().map(Token::U128),
+            None => Some(Token::Unknown(tag.cast_signed())),
         }
     }
 

@@ -85,10 +85,11 @@ impl<T: Merge> Value<T> {
     pub(super) fn merge_local(&mut self, now: Duration, change: T) -> Result<(), SharedError> {
         let len = match codec::<T>().encoded_len(&change) {
             Ok(len) if len <= MAX_SHARED => len,
-            Err(reason) if reason.is_too_deep() => return Err(SharedError::Undecodable { reason }),
+            Err(reason) if reason.is_too_deep() || reason.is_of_omitted_field() => {
+                return Err(SharedError::Undecodable { reason });
+            }
             _ => return Err(SharedError::Unencodable),
         };
-        codec::<T>().check(&change).map_err(|reason| SharedError::Undecodable { reason })?;
         if self.merge(now, change.clone(), len, MAX_SHARED)? {
             match &mut self.unsent {
                 Some(unsent) => _ = unsent.merge(change),
@@ -262,7 +263,7 @@ fn codec<T: Merge>() -> LimitedCodec {
 }
 
 fn encode<T: Merge>(value: &T) -> Result<Bytes, Fault> {
-    let bytes = guarded(|| codec::<T>().encode_unchecked(value, Vec::new()))?;
+    let bytes = guarded(|| codec::<T>().encode(value, Vec::new()))?;
     let bytes = bytes
         .map_err(|error| if error.is_too_deep() { Fault::TooDeep } else { Fault::Unencodable })?;
     if bytes.len() > MAX_MERGED { Err(Fault::TooLarge) } else { Ok(bytes.into()) }
