@@ -106,6 +106,7 @@ impl ListeningServer {
             states: StatusEvents::new(node),
             rumors: node.rumors(),
             messages: self.server.hooks().messages(),
+            broadcasts: self.server.hooks().broadcasts(),
             shutdown: self.server.shutdown(),
             members,
         };

@@ -499,7 +499,7 @@ impl Node {
         self.0.core.gossip.topic(name)
     }
 
-    /// Sends a rumor to all members: see [`Gossip::broadcast`].
+    /// Sends a rumor to all members: see [`Gossip::broadcast`]. The events of the admin API show it, too.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
@@ -513,7 +513,13 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the rumor may or may not be sent.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        self.0.core.gossip.broadcast(bytes).await
+        let bytes = bytes.into();
+        let id = self.0.core.gossip.broadcast(bytes.clone()).await?;
+        #[cfg(feature = "admin")]
+        if let Some(hooks) = self.0.admin.hooks() {
+            hooks.mirror_broadcast(id, &bytes);
+        }
+        Ok(id)
     }
 
     /// Subscribes to the rumors of other nodes from now on.

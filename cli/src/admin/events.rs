@@ -193,6 +193,10 @@ mod tests {
                 json!({ "event": "message", "from": "b", "question": true, "bytes": 2, "payload": binary }),
                 "request from b: 2 bytes of binary data",
             ),
+            (
+                json!({ "event": "broadcast", "origin": "node1a", "payload": escapes }),
+                r#"broadcast by this node: "a\u{1b}[2J\nb""#,
+            ),
             (json!({ "event": "missed", "what": "events", "count": 7 }), "missed 7 events"),
             (json!({ "event": "of a later\nversion" }), r"of a later\nversion"),
         ] {

@@ -41,6 +41,9 @@ impl EventText<'_> {
                 let payload = self.payload(&rumor.payload, rumor.bytes);
                 format!("rumor from {}: {payload}", node(&rumor.id.origin))
             }
+            EventKind::Broadcast(rumor) => {
+                format!("broadcast by this node: {}", self.payload(&rumor.payload, rumor.bytes))
+            }
             EventKind::Gap(Gap { origin, from, to, .. }) => {
                 format!("gap in the rumors from {}: {from} to {to} are lost", node(origin))
             }

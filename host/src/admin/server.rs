@@ -28,7 +28,7 @@ use tokio::{
 use crate::config;
 
 pub use hooks::{Hooks, Reload};
-pub(crate) use hooks::{MirroredMessage, OpenCall, ReloadRecord};
+pub(crate) use hooks::{MirroredBroadcast, MirroredMessage, OpenCall, ReloadRecord};
 #[cfg(windows)]
 use named_pipe::{
     SocketListener, SocketPath, keep_inherited, listen as listen_at_socket, listen_for_group,

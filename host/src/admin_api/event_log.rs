@@ -10,7 +10,7 @@ use rumormill_gossip::{Event, RumorEvent};
 use rumormill_transport_api::{Addr, NodeId};
 
 use crate::{
-    admin::server::MirroredMessage,
+    admin::server::{MirroredBroadcast, MirroredMessage},
     json::{self, EventKind},
     node::Tags,
 };
@@ -19,7 +19,7 @@ use crate::{
 /// many it has missed. A flood of messages, rumors or tags evicts no membership events.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
-    queues: [Queue; 4],
+    queues: [Queue; Source::ALL.len()],
     /// The number of all entries that were ever added.
     added: u64,
     reports: StatusReports,
@@ -34,6 +34,7 @@ pub(super) struct LoggedEvent {
 
 #[derive(Clone, Debug)]
 pub(super) enum LoggedKind {
+    Broadcast(MirroredBroadcast),
     Member {
         event: Event,
         /// The member as it was then, if it is known.
@@ -65,11 +66,12 @@ pub(super) enum Source {
     Messages,
     Rumors,
     States,
+    Broadcasts,
 }
 
 /// How many events a reader has taken from each queue, including those that it has missed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Position([u64; 4]);
+pub(super) struct Position([u64; Source::ALL.len()]);
 
 /// The last report about each suspected or failed member, by its id.
 #[derive(Clone, Debug, Default)]
@@ -152,9 +154,8 @@ impl EventLog {
 
     /// Returns the next event of a reader, and moves its position.
     pub(super) fn take(&self, position: &mut Position) -> Option<LoggedEvent> {
-        let sources = [Source::Members, Source::Messages, Source::Rumors, Source::States];
         for (source, (queue, taken)) in
-            sources.into_iter().zip(self.queues.iter().zip(&mut position.0))
+            Source::ALL.into_iter().zip(self.queues.iter().zip(&mut position.0))
         {
             if *taken < queue.evicted {
                 let count = queue.evicted - *taken;
@@ -192,6 +193,9 @@ impl LoggedEvent {
     /// Returns the event as a line of a stream, with at most `max_payload` bytes of a payload.
     pub(super) fn json(&self, max_payload: usize) -> json::Event {
         let kind = match &self.what {
+            LoggedKind::Broadcast(MirroredBroadcast { id, bytes }) => {
+                EventKind::of_broadcast(*id, bytes, max_payload)
+            }
             LoggedKind::Member { event, member, tags } => {
                 let find = |_| member.as_ref().map(|member| (&*member.name, &*member.addresses));
                 EventKind::of_membership(event, find).with_tags(tags)
@@ -211,6 +215,7 @@ impl LoggedEvent {
 
     fn source(&self) -> Source {
         match &self.what {
+            LoggedKind::Broadcast(_) => Source::Broadcasts,
             LoggedKind::Member { .. } => Source::Members,
             LoggedKind::Message(_) => Source::Messages,
             LoggedKind::Missed { source, .. } => *source,
@@ -237,11 +242,14 @@ impl LoggedEvent {
     /// The bytes of its payload.
     fn cost(&self) -> usize {
         match &self.what {
+            LoggedKind::Broadcast(rumor) => rumor.bytes.len(),
             LoggedKind::Message(message) => message.bytes.len(),
             LoggedKind::Rumor(RumorEvent::Rumor(rumor)) => rumor.bytes.len(),
             LoggedKind::Member { tags, .. } => cost_of_tags(tags),
             LoggedKind::Status(event) => match &**event {
-                EventKind::State(state) => cost_of_tags(&state.tags),
+                EventKind::State(state) => {
+                    cost_of_tags(&state.tags) + state.former_tags.as_ref().map_or(0, cost_of_tags)
+                }
                 _ => 0,
             },
             _ => 0,
@@ -280,12 +288,17 @@ impl StatusReports {
 }
 
 impl Source {
+    /// In the order of their queues.
+    const ALL: [Self; 5] =
+        [Self::Members, Self::Messages, Self::Rumors, Self::States, Self::Broadcasts];
+
     fn name(self) -> &'static str {
         match self {
             Self::Members => "events",
             Self::Messages => "messages",
             Self::Rumors => "rumors",
             Self::States => "states",
+            Self::Broadcasts => "broadcasts",
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::{
 
 use super::event_log::{EventLog, KnownMember, LoggedEvent, LoggedKind, Source};
 use crate::{
-    admin::server::MirroredMessage,
+    admin::server::{MirroredBroadcast, MirroredMessage},
     node::{StatusEvents, Tags},
 };
 
@@ -23,6 +23,7 @@ pub(super) struct EventRecorder {
     pub(super) states: StatusEvents,
     pub(super) rumors: RumorReceiver,
     pub(super) messages: broadcast::Receiver<MirroredMessage>,
+    pub(super) broadcasts: broadcast::Receiver<MirroredBroadcast>,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) members: watch::Receiver<Vec<MemberInfo>>,
 }
@@ -56,6 +57,9 @@ impl EventRecorder {
             rumor = self.rumors.recv() => rumor.map(LoggedKind::Rumor),
             message = self.messages.recv() => {
                 logged(message, Source::Messages, LoggedKind::Message)
+            }
+            rumor = self.broadcasts.recv() => {
+                logged(rumor, Source::Broadcasts, LoggedKind::Broadcast)
             }
             _ = self.shutdown.wait_for(|is_shutdown| *is_shutdown) => None,
         }

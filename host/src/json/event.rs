@@ -57,6 +57,8 @@ pub enum EventKind {
     IdentityConflict(IdentityConflict),
     /// Another member has broadcast a rumor.
     Rumor(Rumor),
+    /// This node has broadcast a rumor, with `Node::broadcast` or through the admin API.
+    Broadcast(Rumor),
     /// Rumors will never arrive at this node.
     Gap(Gap),
     /// A node has published a message on the topic that the stream follows.
@@ -131,6 +133,12 @@ pub struct StateEvent {
     pub tags: BTreeMap<String, String>,
     /// Its readiness, as `/members` has it.
     pub readiness: String,
+    /// Its tags before this event. The field is missing for a member that is new or has returned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_tags: Option<BTreeMap<String, String>>,
+    /// The same for its readiness.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_readiness: Option<String>,
 }
 
 /// Two members with one name.
@@ -161,7 +169,7 @@ pub struct IdentityConflict {
     pub session_text: String,
 }
 
-/// A rumor of another member.
+/// A rumor of a member.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -245,7 +253,7 @@ pub struct Message {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Missed {
-    /// `events` of the membership, `rumors`, `messages` or `states`.
+    /// `events` of the membership, `rumors`, `broadcasts`, `messages` or `states`.
     pub what: String,
     /// How many they are.
     pub count: u64,
@@ -351,6 +359,20 @@ impl EventKind {
                 Self::Missed(Missed { what: "rumors".into(), count: *count })
             }
         }
+    }
+
+    /// Encodes a rumor of this node with at most `max_payload` of its bytes.
+    #[cfg(feature = "admin")]
+    pub(crate) fn of_broadcast(
+        id: rumormill_gossip::RumorId,
+        bytes: &[u8],
+        max_payload: usize,
+    ) -> Self {
+        Self::Broadcast(Rumor {
+            id: id.into(),
+            bytes: bytes.len() as u64,
+            payload: Payload::start(bytes, max_payload),
+        })
     }
 
     /// Encodes a message of a topic with at most `max_payload` of its bytes, or a gap.

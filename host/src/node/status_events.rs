@@ -142,13 +142,16 @@ impl StatusEvents {
     }
 
     fn report(&mut self, node: NodeId, name: &str, tags: Tags, readiness: Readiness) {
-        let old = self.reported.insert(node, (tags.clone(), readiness)).unwrap_or_default();
+        let former = self.reported.insert(node, (tags.clone(), readiness));
+        let old = former.clone().unwrap_or_default();
         if self.restarted.remove(&node) || old.0 != tags || old.1 != readiness {
             self.unread.push_back(EventKind::State(StateEvent {
                 node: node.to_string(),
                 name: name.into(),
                 tags: BTreeMap::clone(&tags),
                 readiness: readiness.to_string(),
+                former_tags: former.as_ref().map(|(tags, _)| BTreeMap::clone(tags)),
+                former_readiness: former.map(|(_, readiness)| readiness.to_string()),
             }));
         }
     }

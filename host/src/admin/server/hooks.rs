@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::Message;
+use rumormill_gossip::RumorId;
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, broadcast, mpsc, oneshot};
@@ -23,6 +24,7 @@ struct HooksInner {
     config_file: OnceLock<String>,
     reloads: Mutex<Option<mpsc::Sender<Reload>>>,
     messages: broadcast::Sender<MirroredMessage>,
+    broadcasts: broadcast::Sender<MirroredBroadcast>,
     last_reload: Mutex<Option<ReloadRecord>>,
     /// Each call of a client holds it for reading, and a leave takes it for good.
     calls: Mutex<Arc<RwLock<()>>>,
@@ -59,12 +61,20 @@ pub(crate) struct MirroredMessage {
     pub(crate) bytes: Bytes,
 }
 
+/// A rumor of this node, which gossip delivers only to the others.
+#[derive(Clone, Debug)]
+pub(crate) struct MirroredBroadcast {
+    pub(crate) id: RumorId,
+    pub(crate) bytes: Bytes,
+}
+
 impl Hooks {
     pub(super) fn new() -> Self {
         Self(Arc::new(HooksInner {
             config_file: OnceLock::new(),
             reloads: Mutex::default(),
             messages: broadcast::Sender::new(MIRROR_CAPACITY),
+            broadcasts: broadcast::Sender::new(MIRROR_CAPACITY),
             last_reload: Mutex::default(),
             calls: Mutex::default(),
         }))
@@ -97,6 +107,13 @@ impl Hooks {
     pub fn record_reload(&self, result: Result<Vec<Difference>, String>) {
         let record = ReloadRecord { at: SystemTime::now(), result };
         *self.0.last_reload.lock() = Some(record);
+    }
+
+    /// Adds a rumor that this node has broadcast to its events. Never waits.
+    pub(crate) fn mirror_broadcast(&self, id: RumorId, bytes: &[u8]) {
+        // A copy, as for a message. Sending fails if the server has stopped.
+        let _ =
+            self.0.broadcasts.send(MirroredBroadcast { id, bytes: Bytes::copy_from_slice(bytes) });
     }
 
     /// Sets the file from which the node starts. A further call has no effect.
@@ -132,6 +149,10 @@ impl Hooks {
         self.0.messages.subscribe()
     }
 
+    pub(crate) fn broadcasts(&self) -> broadcast::Receiver<MirroredBroadcast> {
+        self.0.broadcasts.subscribe()
+    }
+
     /// Returns the sender of reload requests, if the program receives them.
     pub(crate) fn reloader(&self) -> Option<mpsc::Sender<Reload>> {
         let reloads = self.0.reloads.lock();
@@ -139,7 +160,7 @@ impl Hooks {
     }
 }
 
-/// Messages that wait for the task that records events.
+/// Messages, and broadcasts, that wait for the task that records events. Further ones count as missed.
 const MIRROR_CAPACITY: usize = 256;
 /// Bytes of a message that clients see.
 const MAX_MIRRORED_BYTES: usize = 64 << 10;

@@ -116,6 +116,27 @@ pub(super) fn client(node: &Node, token: &str) -> Client {
 }
 
 #[tokio::test]
+async fn the_broadcasts_of_the_node_are_events_with_payloads_for_those_who_may_read_them() {
+    let files = TokenFiles::new();
+    let node = files.builder().start().await.unwrap();
+    node.broadcast("from the program").await.unwrap();
+    client(&node, FULL).post("/broadcast", "from a client").await.unwrap();
+    for (token, payloads) in [(READ, ["", ""]), (FULL, ["from the program", "from a client"])] {
+        let mut lines = client(&node, token).follow("/events?history=100").await.unwrap();
+        let mut shown = Vec::new();
+        while shown.len() < payloads.len() {
+            let line = event(timeout(DEADLINE, lines.next()).await.unwrap().unwrap());
+            assert_ne!(line["event"], "rumor", "a program that passes rumors on would loop");
+            if line["event"] == "broadcast" {
+                assert_eq!(line["origin"], node.id().to_string());
+                shown.push(line["payload"]["text"].clone());
+            }
+        }
+        assert_eq!(shown, payloads);
+    }
+}
+
+#[tokio::test]
 async fn the_read_token_changes_nothing_and_sees_no_payloads() {
     let files = TokenFiles::new();
     let node = files.builder().start().await.unwrap();
