@@ -22,10 +22,11 @@ export class Refused extends Error {
 /**
  * Sends a GET request. Returns null if there is no such path, as at brokers.
  * @param {string} path relative to the page
+ * @param {number} [timeout] in milliseconds
  * @returns {Promise<unknown>}
  */
-export async function get(path) {
-  const response = await send("GET", path, AbortSignal.timeout(READ_TIMEOUT));
+export async function get(path, timeout = READ_TIMEOUT) {
+  const response = await send("GET", path, AbortSignal.timeout(timeout));
   if (response.status === 404) return null;
   return (await checked(response)).json();
 }
@@ -37,6 +38,21 @@ export async function get(path) {
  */
 export async function getText(path) {
   return (await checked(await send("GET", path, AbortSignal.timeout(READ_TIMEOUT)))).text();
+}
+
+/**
+ * Returns whether the token or the socket may operate the node. Of all requests that need this right, only
+ * that for parked jobs changes nothing. It names no queue here, so the node has no work with it.
+ * @returns {Promise<boolean>}
+ */
+export async function mayOperate() {
+  try {
+    await get("parked");
+  } catch (error) {
+    if (!(error instanceof Refused) || ![400, 403].includes(error.status)) throw error;
+    return error.status !== 403;
+  }
+  return true;
 }
 
 /**
@@ -52,13 +68,11 @@ export async function post(path) {
  * Reads the events of the node, from some before now, until the stream ends.
  * @param {(events: NodeEvent[]) => void} take gets the events that have come together
  * @param {AbortSignal} signal
- * @returns {Promise<boolean>} false if there are none: a broker is no node
  */
 export async function follow(take, signal) {
-  const response = await send("GET", `events?history=${HISTORY}&max_payload=${MAX_PAYLOAD}`, signal);
-  if (response.status === 404) return false;
+  const response = await send("GET", `events?history=${HISTORY}`, signal);
   const body = (await checked(response)).body;
-  if (body === null) return true;
+  if (body === null) return;
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (let part = await reader.read(); !part.done; part = await reader.read()) {
@@ -67,7 +81,6 @@ export async function follow(take, signal) {
     const events = lines.filter((line) => line !== "").map((line) => JSON.parse(line));
     if (0 < events.length) take(events);
   }
-  return true;
 }
 
 /**
@@ -129,13 +142,12 @@ async function checked(response) {
   throw new Refused(response.status, problem);
 }
 
-const TOKEN = "token";
+// Each dashboard has its own path. The next one at the same port must not get the token of this one.
+const TOKEN = `${location.pathname.slice(1)}token`;
 // As much as a node reads of the file of a token.
 const MAX_TOKEN_LENGTH = 4096;
 // Events from before the page was opened.
 const HISTORY = 300;
-/** The bytes of each payload that the page gets. */
-export const MAX_PAYLOAD = 2048;
 const READ_TIMEOUT = 10_000;
 // Longer than a node waits for its program to reload.
 const CHANGE_TIMEOUT = 75_000;

@@ -5,6 +5,7 @@ import { bytes, count, duration, label, millis, plain } from "./format.js";
 import { byName, isDegraded, isFormer, isLive, isSlow, medianRoundTrip } from "./model.js";
 import { fallbackProblems } from "./routes.js";
 
+/** @import { OtherViews } from "./views.js" */
 /** @import { Member, Process, Status, Topic, View } from "./model.js" */
 
 /**
@@ -20,6 +21,7 @@ import { fallbackProblems } from "./routes.js";
  * What the page knows of the cluster and its broker. The first view is that of the node itself.
  * @typedef {object} Known
  * @property {View[]} views
+ * @property {OtherViews | null} [others]
  * @property {Status | null} status
  * @property {Process | null} process
  * @property {Topic[]} topics
@@ -40,6 +42,7 @@ export function problems(known) {
     ...degradedMembers(known.views[0]),
     ...incidents(known.status),
     ...memberProblems(known.views),
+    ...missingViews(known),
     ...fallbackProblems(others(known.views[0]), names(known.views[0])),
     ...reloadProblems(known.process),
     ...topicProblems(known.topics),
@@ -179,6 +182,20 @@ function memberProblems(views) {
 }
 
 /**
+ * Reports the nodes whose view cannot be read, unless they are known to be gone.
+ * @param {Known} known
+ * @returns {Problem[]}
+ */
+function missingViews({ views: [own], others: otherViews }) {
+  return (otherViews?.failing ?? []).flatMap(({ address, node, problem: why }) => {
+    const member = own?.members.get(node ?? "");
+    if (member !== undefined && !isLive(member)) return [];
+    const name = member === undefined ? plain(address) : label(member.name, member.node);
+    return [{ level: "warn", text: `The view of ${name} is missing.`, advice: plain(why ?? "") }];
+  });
+}
+
+/**
  * Returns the nodes of the other views that do not reach a live member.
  * @param {View[]} views
  * @param {string} node
@@ -234,7 +251,12 @@ function topicProblems(topics) {
     const text = `${plain(topic.topic)} has given up ${count(topic.given_up)} messages that no consumer acked.`;
     return { level: /** @type {const} */ ("warn"), text, advice: "Set dead_letter to keep such messages." };
   });
-  return [...blocked, ...givenUp, ...dead];
+  // The counter never goes down, so it needs attention only until the backlog is gone.
+  const full = topics.filter((topic) => (topic.refused["full"] ?? 0) > 0 && topic.queued.messages > 0).map((topic) => {
+    const text = `${plain(topic.topic)} has refused ${count(topic.refused["full"] ?? 0)} messages because it was full, and has a backlog of ${count(topic.queued.messages)}.`;
+    return { level: /** @type {const} */ ("warn"), text, advice: "Add consumers, or raise its buffer_size and buffer_bytes." };
+  });
+  return [...blocked, ...full, ...givenUp, ...dead];
 }
 
 /**

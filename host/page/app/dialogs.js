@@ -56,25 +56,31 @@ export function showWhole(title, text) {
   byId("whole-text").scrollTop = 0;
 }
 
-/** @type {Promise<void> | null} */
-let asking = null;
-
 /**
- * Asks for the token, once for all requests that need it.
+ * Waits until the operator has entered a token. If the dialog is closed, a button opens it again.
  * @param {string} problem
+ * @param {boolean} hasData whether there is something to see behind the dialog
  * @returns {Promise<void>}
  */
-export function askForToken(problem) {
-  asking ??= new Promise((resolve) => {
+export function askForToken(problem, hasData) {
+  return new Promise((resolve) => {
     const dialog = byId("login", HTMLDialogElement);
     const input = byId("login-token", HTMLInputElement);
     byId("login-problem").textContent = problem;
-    // Without a token there is nothing to show.
-    dialog.oncancel = (event) => event.preventDefault();
-    // Browsers let a page refuse only one Escape in a row.
-    dialog.onclose = () => {
-      if (asking !== null) dialog.showModal();
+    const open = () => {
+      dialog.returnValue = "";
+      dialog.showModal();
     };
+    // On an empty page, only its buttons close it. Browsers let a page refuse only one Escape in a row.
+    dialog.oncancel = (event) => {
+      if (!hasData) event.preventDefault();
+    };
+    dialog.onclose = () => {
+      if (!hasData && dialog.returnValue === "" && !dialog.open) open();
+    };
+    byId("login-close").onclick = () => dialog.close("close");
+    byId("login-open").onclick = open;
+    byId("login-open").hidden = false;
     byId("login-form").onsubmit = (event) => {
       event.preventDefault();
       const token = input.value.trim();
@@ -86,11 +92,10 @@ export function askForToken(problem) {
         return;
       }
       setToken(token);
-      dialog.close();
-      asking = null;
+      dialog.close("enter");
+      byId("login-open").hidden = true;
       resolve();
     };
-    dialog.showModal();
+    open();
   });
-  return asking;
 }

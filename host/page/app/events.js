@@ -1,14 +1,15 @@
 // The list of the latest events.
 
-import { MAX_PAYLOAD } from "./api.js";
 import { names } from "./attention.js";
-import { bytes, clock, count, oneLine, plain } from "./format.js";
+import { Profiles, recordChanges, tagChanges } from "./changes.js";
+import { bytes, clock, count, cut, oneLine, plain } from "./format.js";
 import { tagsOf } from "./model.js";
-import { showRows } from "./rows.js";
+import { setText, showRows } from "./rows.js";
 
+/** @import { Profile } from "./changes.js" */
 /** @import { NodeEvent, View } from "./model.js" */
 
-/** @typedef {NodeEvent & { key: number }} ListedEvent */
+/** @typedef {NodeEvent & { key: number, before: Profile }} ListedEvent */
 
 /** The latest events, of which those of the chosen kind are shown. */
 export class EventList {
@@ -16,25 +17,30 @@ export class EventList {
   #members = [];
   /** @type {ListedEvent[]} */
   #others = [];
+  #profiles = new Profiles({ event: "node", at_ms: 0 });
   #nextKey = 0;
   isPaused = false;
-  kind = "members";
+  kind = "all";
 
   /**
    * @param {NodeEvent[]} events
+   * @returns {ListedEvent[]} the same events, as they are listed
    */
   add(events) {
-    for (const event of events) {
-      const list = isOfMembers(event) ? this.#members : this.#others;
-      list.push({ ...event, key: this.#nextKey });
-      this.#nextKey += 1;
-    }
+    const listed = events.map((event, index) => ({ ...event, key: this.#nextKey + index, before: this.#profiles.record(event) }));
+    this.#nextKey += listed.length;
+    for (const event of listed) (isOfMembers(event) ? this.#members : this.#others).push(event);
     // A flood of messages displaces no membership events.
     for (const list of [this.#members, this.#others]) list.splice(0, list.length - MAX_EVENTS);
+    return listed;
   }
 
-  /** Forgets all, since the node will send its history again. */
-  clear() {
+  /**
+   * Forgets all, since the node will send its history again.
+   * @param {NodeEvent} head the first line of the new stream
+   */
+  restart(head) {
+    this.#profiles = new Profiles(head);
     this.#members = [];
     this.#others = [];
   }
@@ -42,17 +48,20 @@ export class EventList {
   /**
    * Shows the latest events, the newest first.
    * @param {Element} body
+   * @param {Element} hint says what the chosen kind hides
    * @param {View | undefined} view
    */
-  show(body, view) {
+  show(body, hint, view) {
     if (this.isPaused) return;
-    const lists = { members: [this.#members], messages: [this.#others] }[this.kind];
-    const chosen = (lists ?? [this.#members, this.#others]).flatMap((list) => list.slice(-MAX_SHOWN));
-    const latest = chosen.sort((a, b) => b.at_ms - a.at_ms).slice(0, MAX_SHOWN);
+    const chosen = [...(this.kind === "messages" ? [] : this.#members), ...(this.kind === "members" ? [] : this.#others)];
+    const latest = chosen.sort((a, b) => b.at_ms - a.at_ms || b.key - a.key);
+    const hidden = this.#members.length + this.#others.length - chosen.length;
+    const number = `${hidden}${hidden === MAX_EVENTS ? " or more" : ""} ${hidden === 1 ? "event" : "events"}`;
+    setText(hint, hidden === 0 ? "" : `This filter hides ${number}.`);
     const nameOf = names(view);
     const rows = latest.map((event) => {
       const { what, details, look } = describe(event, nameOf);
-      const cells = [{ text: clock(event.at_ms), look: "time" }, { text: what, look }, { text: details, look: "details" }];
+      const cells = [{ text: clock(event.at_ms), look: "time" }, { text: what, look }, { text: details, look: "details", ...payloadCell(event) }];
       return { key: String(event.key), cells };
     });
     const none = { key: "none", cells: [{ text: "" }, { text: "none yet" }, { text: "" }] };
@@ -62,7 +71,7 @@ export class EventList {
 
 /**
  * Says what has happened.
- * @param {NodeEvent} event
+ * @param {ListedEvent} event
  * @param {(node: string) => string} nameOf
  * @returns {{ what: string, details: string, look: string }}
  */
@@ -79,11 +88,11 @@ export function describe(event, nameOf) {
     case "cleared":
       return { what: `${name} has refuted the suspicion`, details: about, look: "good" };
     case "updated":
-      return { what: `${name} has new addresses or a new name`, details: "", look: "" };
+      return { what: `${name} has new addresses or a new name`, details: recordChanges(event.before, event).join(", "), look: "" };
     case "described":
       return { what: `${name} has new metadata`, details: "", look: "" };
     case "state":
-      return { what: `${name} is ${plain(event.readiness ?? "ready")}`, details: about, look: event.readiness === "degraded" ? "warn" : "" };
+      return { ...describeState(name, event), look: event.readiness === "degraded" ? "warn" : "" };
     case "incident":
       return { what: `this node was ${plain(event.what ?? "")}`, details: plain(event.reason ?? ""), look: "warn" };
     case "left":
@@ -97,9 +106,11 @@ export function describe(event, nameOf) {
     case "name_conflict":
       return { what: "two nodes have one name", details: plain(event.name ?? ""), look: "warn" };
     case "rumor":
-      return { what: `rumor from ${nameOf(event.origin ?? "")}`, details: payloadOf(event), look: "quiet" };
+      return { what: `rumor from ${nameOf(event.origin ?? "")}`, details: "", look: "quiet" };
+    case "broadcast":
+      return { what: `rumor from ${nameOf(event.origin ?? "")} (this node)`, details: "", look: "quiet" };
     case "message":
-      return { what: `${event.question ? "request" : "message"} from ${nameOf(event.from ?? "")}`, details: payloadOf(event), look: "quiet" };
+      return { what: `${event.question ? "request" : "message"} from ${nameOf(event.from ?? "")}`, details: "", look: "quiet" };
     case "gap":
       return { what: `rumors from ${nameOf(event.origin ?? "")} were lost`, details: "", look: "warn" };
     case "missed":
@@ -112,15 +123,39 @@ export function describe(event, nameOf) {
 }
 
 /**
- * Returns the payload of an event. If the page got only its start, says where the rest is.
- * @param {NodeEvent} event
- * @returns {string}
+ * Says whether the readiness or the tags of a member have changed, and how.
+ * @param {string} name
+ * @param {ListedEvent} event
+ * @returns {{ what: string, details: string }}
  */
-function payloadOf({ payload, bytes: length = 0 }) {
-  const text = plain(payload?.text ?? payload?.base64 ?? "");
-  // A token that can only read gets empty payloads.
-  if (text === "" || length <= MAX_PAYLOAD) return text;
-  return `${text}…\n\nThese are the first ${bytes(MAX_PAYLOAD)} of ${bytes(length)}. "rumormill events --json --history=300" prints more.`;
+function describeState(name, event) {
+  const { before, readiness = "ready" } = event;
+  const tags = plain(tagsOf(event).join(", "));
+  const changes = before.tags === undefined ? [] : tagChanges(before.tags, event.tags ?? {});
+  const is = `${name} is ${plain(readiness)}`;
+  if (readiness !== (before.readiness ?? "ready")) {
+    return changes.length === 0 ? { what: is, details: tags } : { what: `${is}, and has changed its tags`, details: changes.join(", ") };
+  }
+  if (changes.length > 0) return { what: `${name} has changed its tags`, details: changes.join(", ") };
+  // The member has restarted with the same state, or the earlier one is unknown.
+  return { what: `${name} has reported its tags and readiness`, details: `${tags === "" ? "no tags" : tags}; ${plain(readiness)}` };
+}
+
+/**
+ * Returns the text of the cell for a payload, or null if the event has none.
+ * @param {NodeEvent} event
+ * @returns {{ text: string, whole?: () => string } | null}
+ */
+function payloadCell({ payload, bytes: length = 0 }) {
+  if (payload === undefined) return null;
+  const text = payload.text ?? payload.base64 ?? "";
+  if (text === "" && length > 0) return { text: `${bytes(length)}, which a token that can only read does not get` };
+  const whole = () => {
+    const received = payload.text === null ? atob(text).length : new TextEncoder().encode(text).length;
+    if (received >= length) return plain(text);
+    return `${plain(text)}…\n\nThese are the first ${bytes(received)} of ${bytes(length)}. The node keeps no more of a message, so "rumormill events" ends here, too.`;
+  };
+  return { text: plain(cut(text, MAX_PREVIEW_CHARACTERS)), whole };
 }
 
 /**
@@ -128,8 +163,10 @@ function payloadOf({ payload, bytes: length = 0 }) {
  * @returns {boolean}
  */
 export function isOfMembers(event) {
-  return !["rumor", "message", "gap", "missed"].includes(event.event);
+  return !["rumor", "broadcast", "message", "gap", "missed"].includes(event.event);
 }
 
-const MAX_EVENTS = 1000;
-const MAX_SHOWN = 100;
+// Events of each of the two kinds. It also bounds the memory, since a payload has at most 256 KiB.
+const MAX_EVENTS = 100;
+// More than a cell shows. The rest of a payload is formatted only on demand.
+const MAX_PREVIEW_CHARACTERS = 500;

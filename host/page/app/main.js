@@ -12,6 +12,7 @@ import { setAttribute, setText } from "./rows.js";
 import { Choice, ROWS_AT_ONCE, show, showProblems } from "./screen.js";
 import { State } from "./state.js";
 
+/** @import { ListedEvent } from "./events.js" */
 /** @import { NodeEvent } from "./model.js" */
 
 const state = new State();
@@ -27,16 +28,23 @@ let wake = () => {};
 
 /** Reads everything again and again. */
 async function read() {
-  for (let failures = 0; ; ) {
+  let failures = 0;
+  // Whether the node has accepted the present token before.
+  let wasAccepted = false;
+  for (;;) {
     try {
-      await state.read();
+      const overdue = setTimeout(showOverdue, OVERDUE_TIMEOUT, Date.now());
+      await state.read().finally(() => clearTimeout(overdue));
       failures = 0;
+      wasAccepted = true;
       connected();
       show(state, choices);
+      state.others?.refresh(() => show(state, choices));
       await pause(document.hidden ? HIDDEN_INTERVAL : readInterval());
     } catch (error) {
       if (error instanceof Refused && error.status === 401) {
-        await askForToken(storedToken() === null ? "" : "This is not the token.");
+        await renewToken(wasAccepted);
+        wasAccepted = false;
         continue;
       }
       failures += 1;
@@ -47,11 +55,25 @@ async function read() {
   }
 }
 
+/**
+ * Waits until the operator has entered a token.
+ * @param {boolean} wasAccepted
+ */
+function renewToken(wasAccepted) {
+  const hasData = state.process !== null;
+  state.mayChange = false;
+  if (hasData) show(state, choices);
+  showStale("no access", `The admin API needs a valid token.${hasData ? " What you see is from before." : ""}`);
+  const refusal = storedToken() === null ? "" : "This is not the token.";
+  return askForToken(wasAccepted ? "The token was replaced. Enter the new one." : refusal, hasData);
+}
+
 /** Follows the events, and begins again when the stream breaks. */
 async function followEvents() {
   for (;;) {
     try {
-      if (!(await follow(takeEvents, stream.signal))) return;
+      // A broker has no events, but a node may take its address.
+      if (state.isNode) await follow(takeEvents, stream.signal);
     } catch {
       // The page is read at the same time, and says what is wrong.
     }
@@ -66,11 +88,10 @@ async function followEvents() {
 function takeEvents(all) {
   for (const head of all.filter((event) => event.event === "node")) {
     // The history follows.
-    events.clear();
-    if (state.views.length === 0 && head.members !== undefined) state.views = [view(head.members)];
+    events.restart(head);
+    if (head.members !== undefined) state.ownView ??= view(head.members);
   }
-  const news = all.filter((event) => event.event !== "node");
-  events.add(news);
+  const news = events.add(all.filter((event) => !["node", "heartbeat"].includes(event.event)));
   const live = news.filter((event) => opened < event.at_ms && isOfMembers(event));
   if (0 < live.length) {
     announce(live);
@@ -88,18 +109,18 @@ function showEvents() {
   setTimeout(() => {
     areEventsDue = false;
     update("events", () => {
-      byId("events-section").hidden = false;
-      events.show(byId("events"), state.views[0]);
+      byId("events-section").hidden = !state.isNode;
+      events.show(byId("events"), byId("events-hidden"), state.views[0]);
     });
   }, EVENTS_INTERVAL);
 }
 
-/** @type {NodeEvent[]} */
+/** @type {ListedEvent[]} */
 let unannounced = [];
 
 /**
  * Tells screen readers what has changed in the cluster, in one go if there is much.
- * @param {NodeEvent[]} news
+ * @param {ListedEvent[]} news
  */
 function announce(news) {
   const isFirst = unannounced.length === 0;
@@ -120,10 +141,15 @@ function connected() {
   const isReady = state.process?.ready ?? true;
   setText(byId("connection"), isReady ? "connected" : "not ready");
   setAttribute(byId("connection"), "class", isReady ? "state-good" : "state-bad");
-  if (isBack) {
-    state.reconnected();
-    byId("announcer").textContent = "connected again";
-  }
+  if (isBack) byId("announcer").textContent = "connected again";
+}
+
+/**
+ * Shows that a read takes too long. It goes on, since the link may only be slow.
+ * @param {number} since
+ */
+function showOverdue(since) {
+  if (lostSince === null) showStale("no answer", `No answer since ${clock(since)}. What you see is from before.`);
 }
 
 /**
@@ -135,12 +161,21 @@ function lost(error, wait) {
   lostSince ??= Date.now();
   state.disconnected();
   showProblems(state);
-  document.body.classList.add("stale");
-  setText(byId("connection"), "no connection");
-  setAttribute(byId("connection"), "class", "state-bad");
   // Other errors are those of the browser, which say less.
   const why = error instanceof Refused ? ` (${plain(error.message)})` : "";
   const text = `No connection since ${clock(lostSince)}${why}. What you see is from before. The next attempt is in ${Math.ceil(wait / 1000)} s.`;
+  showStale("no connection", text);
+}
+
+/**
+ * Shows that the page is out of date.
+ * @param {string} connection
+ * @param {string} text
+ */
+function showStale(connection, text) {
+  document.body.classList.add("stale");
+  setText(byId("connection"), connection);
+  setAttribute(byId("connection"), "class", "state-bad");
   byId("lost").hidden = false;
   setText(byId("lost"), text);
 }
@@ -252,8 +287,6 @@ byId("pause").onclick = () => {
   showEvents();
 };
 document.onvisibilitychange = () => wake();
-void read();
-void followEvents();
 
 const READ_INTERVAL = 2000;
 const HIDDEN_INTERVAL = 15_000;
@@ -262,3 +295,8 @@ const EVENTS_INTERVAL = 250;
 const EVENTS_RETRY_INTERVAL = 2000;
 const ANNOUNCE_INTERVAL = 1500;
 const MAX_ANNOUNCED = 5;
+// Longer than a node waits for the tags of its members.
+const OVERDUE_TIMEOUT = 5000;
+
+void read();
+void followEvents();

@@ -123,6 +123,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number} at_ms
  * @property {string} [node]
  * @property {string | null} [name]
+ * @property {string[] | null} [addresses]
  * @property {string} [by]
  * @property {string} [from]
  * @property {string} [origin]
@@ -138,6 +139,8 @@ import { compareNames, plain } from "./format.js";
  * @property {{ text: string | null, base64: string | null }} [payload]
  * @property {string} [readiness]
  * @property {Record<string, string>} [tags]
+ * @property {Record<string, string>} [former_tags] missing before version 0.14
+ * @property {string} [former_readiness]
  * @property {Member[]} [members]
  */
 

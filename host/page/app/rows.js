@@ -12,7 +12,7 @@ import { showHistory } from "./rates.js";
  * @property {string} text
  * @property {string} [look]
  * @property {string} [title] what the pointer reveals
- * @property {string} [whole] the text as that button shows it, if that differs
+ * @property {() => string} [whole] returns the text as that button shows it, if that differs
  * @property {number[]} [history] the last rates, if the text is one
  * @property {string} [action] what a button in the cell does
  */
@@ -61,7 +61,7 @@ export function showRows(body, rows) {
   const isDone = ready.length === rows.length;
   update(`rows of ${body.id}`, () => void (isDone || showRows(body, rows)));
   ready.forEach((row, index) => {
-    const element = body.children[index] ?? body.appendChild(newRow(row.cells.length));
+    const element = body.children[index] ?? body.appendChild(newRow(body));
     setAttribute(element, "class", row.look);
     setAttribute(element, "data-key", row.key);
     row.cells.forEach((cell, at) => {
@@ -90,7 +90,7 @@ function moveFocusedRow(body, rows) {
   const all = [...body.children];
   const from = all.indexOf(row);
   body.append(...all.slice(to, from));
-  for (let index = from + 1; index <= to; index += 1) row.before(all[index] ?? newRow(row.cells.length));
+  for (let index = from + 1; index <= to; index += 1) row.before(all[index] ?? newRow(body));
 }
 
 /**
@@ -105,7 +105,7 @@ function showCell(element, cell) {
     const text = element.firstElementChild?.localName === "bdi" ? element.firstElementChild : null;
     const start = startOf(cell.text);
     setText(text ?? replaceContent(element, document.createElement("bdi")), start);
-    offerWhole(element, start === cell.text ? undefined : (cell.whole ?? cell.text));
+    offerWhole(element, start === cell.text ? undefined : (cell.whole ?? (() => cell.text)));
     if (cell.history !== undefined) showHistory(element, cell.history);
     return;
   }
@@ -131,7 +131,7 @@ function startOf(text) {
  * Adds or removes the button that shows the whole text of a cell. It opens a dialog, in which the text
  * stays while the table changes.
  * @param {Element} element
- * @param {string | undefined} whole
+ * @param {(() => string) | undefined} whole
  */
 function offerWhole(element, whole) {
   const known = element.lastElementChild instanceof HTMLButtonElement ? element.lastElementChild : null;
@@ -143,9 +143,9 @@ function offerWhole(element, whole) {
   setAttribute(button, "type", "button");
   setText(button, "Show all");
   button.onclick = () => {
-    const cells = [...(element.parentElement?.children ?? [])];
-    const column = element.closest("table")?.tHead?.rows[0]?.cells[cells.indexOf(element)]?.textContent;
-    showWhole(element === cells[0] ? `${column}` : `${cells[0]?.firstElementChild?.textContent}: ${column}`, whole);
+    const heading = element.parentElement?.firstElementChild;
+    const column = element.getAttribute("data-column");
+    showWhole(element === heading ? `${column}` : `${heading?.firstElementChild?.textContent}: ${column}`, whole());
   };
 }
 
@@ -160,14 +160,16 @@ function replaceContent(element, content) {
 }
 
 /**
- * @param {number} cells
+ * Returns a row whose cells know their columns, since a narrow screen shows no head.
+ * @param {Element} body
  * @returns {Element}
  */
-function newRow(cells) {
+function newRow(body) {
   const row = document.createElement("tr");
-  for (let index = 0; index < cells; index += 1) {
-    const cell = document.createElement(index === 0 ? "th" : "td");
-    if (index === 0) cell.setAttribute("scope", "row");
+  for (const column of body.closest("table")?.tHead?.rows[0]?.cells ?? []) {
+    const cell = document.createElement(column.cellIndex === 0 ? "th" : "td");
+    if (column.cellIndex === 0) cell.setAttribute("scope", "row");
+    cell.dataset["column"] = column.textContent;
     row.append(cell);
   }
   return row;

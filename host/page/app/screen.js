@@ -45,15 +45,16 @@ export function showProblems(state) {
 /**
  * @param {State} state
  */
-function showHead({ status, process, isNode, mayChange }) {
+function showHead({ status, process, address, isNode, mayChange }) {
   const title = isNode ? plain(status?.cluster ?? "") : "Broker";
   setText(byId("title"), title === "" ? "rumormill" : title);
-  const node = status === null ? "" : `as ${label(status.name, status.node)} sees it`;
+  const node = status === null ? `at ${plain(address)}` : `as ${label(status.name, status.node)} sees it`;
   const version = process === null ? "" : `rumormill ${plain(process.version)}`;
   setText(byId("subtitle"), [node, version].filter((it) => it !== "").join(" · "));
   byId("reload").hidden = !mayChange;
   byId("leave").hidden = !mayChange;
   setText(byId("leave"), isNode ? "Leave…" : "Stop…");
+  if (!isNode) byId("events-section").hidden = true;
 }
 
 /**
@@ -176,14 +177,14 @@ function showTraffic({ status, conns, rates, isNode }) {
   showRows(byId("clients-rows"), clients);
   byId("transports").hidden = !isNode;
   byId("drops").hidden = !isNode;
+  const refusals = status === null ? [] : refusalRows(status);
+  byId("refusals").hidden = refusals.length === 0;
+  showRows(byId("refusals-rows"), refusals);
   if (status === null) return;
   showRows(byId("transports-rows"), transportRows(status, rates));
   const drops = dropRows(status);
   showRows(byId("drops-rows"), drops);
   byId("drops-none").hidden = 0 < drops.length;
-  const refusals = refusalRows(status);
-  byId("refusals").hidden = refusals.length === 0;
-  showRows(byId("refusals-rows"), refusals);
 }
 
 /**

@@ -1,20 +1,30 @@
 // What the page knows, and how it is read.
 
 import { Alerts, parseRules } from "./alerts.js";
-import { get, getText } from "./api.js";
-import { label } from "./format.js";
+import { get, getText, mayOperate } from "./api.js";
+import { label, plain } from "./format.js";
 import { view } from "./model.js";
 import { Rates } from "./rates.js";
+import { OtherViews } from "./views.js";
 
 /** @import { Conn, Member, Process, Status, Topic, View } from "./model.js" */
 
 /** What the page knows of the node or broker. It is read again and again. */
 export class State {
   /**
-   * The members as nodes see them, first as this node does.
-   * @type {View[]}
+   * The members as this node sees them.
+   * @type {View | null}
    */
-  views = [];
+  ownView = null;
+  /**
+   * Unknown before the first answer.
+   * @type {OtherViews | null}
+   */
+  others = null;
+  /** The address of the admin API. */
+  address = "";
+  /** Whether the token allows more than reading and the work of a service. */
+  mayChange = false;
   /** @type {Status | null} */
   status = null;
   /** @type {Process | null} */
@@ -29,28 +39,16 @@ export class State {
    * @type {Alerts | Error | null}
    */
   alerts = null;
-  /** Whether there is a broker; unknown before the first answer. */
-  hasBroker = true;
-  /**
-   * The other nodes whose view is shown; unknown before the first answer.
-   * @type {unknown[] | null}
-   */
-  #others = null;
+  hasBroker = false;
+
+  /** The members as nodes see them, first as this node does. */
+  get views() {
+    return this.ownView === null ? [] : [this.ownView, ...(this.others?.views ?? [])];
+  }
 
   /** Whether this is a node of a cluster, and no mere broker. */
   get isNode() {
     return this.process?.kind !== "broker";
-  }
-
-  /** Whether the token allows more than reading. */
-  get mayChange() {
-    return this.process?.read_only !== true;
-  }
-
-  /** Forgets what only a restart changes. */
-  reconnected() {
-    this.hasBroker = true;
-    this.#others = null;
   }
 
   /** Notes that nothing answers. */
@@ -58,10 +56,11 @@ export class State {
     if (this.alerts instanceof Alerts) this.alerts.recordFailure(this.#target(), Date.now() / 1000);
   }
 
-  /** Reads all of it. */
+  /** Reads all of it but the other views. No answer of the process is kept, since a restart can go unnoticed. */
   async read() {
     this.process = /** @type {Process | null} */ (await get("process"));
-    const [metrics] = await Promise.all([getText("metrics"), this.#readNode(), this.#readBroker(), this.#readRules()]);
+    await this.#readServer();
+    const [metrics] = await Promise.all([getText("metrics"), this.#readNode(), this.#readBroker(), this.#readRights()]);
     const now = Date.now();
     if (this.alerts instanceof Alerts) this.alerts.record(metrics, this.#target(), now / 1000);
     const transports = Object.values(this.status?.transports ?? {});
@@ -81,12 +80,15 @@ export class State {
 
   /** Returns the labels by which alerts name this process. */
   #target() {
-    return { job: "rumormill", instance: this.isNode ? label(this.status?.name ?? "", this.status?.node ?? "") : location.host };
+    return { job: "rumormill", instance: this.isNode ? label(this.status?.name ?? "", this.status?.node ?? "") : plain(this.address) };
   }
 
-  async #readRules() {
+  /** Reads once what the server of the page knows. A node that serves it has no such paths as a dashboard. */
+  async #readServer() {
     if (this.alerts !== null) return;
-    const text = await getText("page/alerts.yml");
+    const [address, others, text] = await Promise.all([get("address"), get("views"), getText("page/alerts.yml")]);
+    this.address = /** @type {string | null} */ (address) ?? location.host;
+    this.others = new OtherViews(/** @type {string[] | null} */ (others) ?? []);
     try {
       this.alerts = new Alerts(parseRules(text));
     } catch (error) {
@@ -95,17 +97,16 @@ export class State {
   }
 
   async #readNode() {
-    if (!this.isNode) return;
-    const [members, status] = await Promise.all([get("members"), get("status")]);
+    const [members, status] = this.isNode ? await Promise.all([get("members"), get("status")]) : [null, null];
     this.status = /** @type {Status | null} */ (status);
-    const own = view(/** @type {Member[]} */ (members ?? []));
-    this.#others ??= /** @type {unknown[] | null} */ (await get("views")) ?? [];
-    const others = await Promise.all(this.#others.map((_, index) => otherView(index)));
-    this.views = [own, ...others.filter((it) => it !== null)];
+    this.ownView = members === null ? null : view(/** @type {Member[]} */ (members));
+  }
+
+  async #readRights() {
+    this.mayChange = this.process?.read_only !== true && (await mayOperate());
   }
 
   async #readBroker() {
-    if (!this.hasBroker) return;
     const topics = /** @type {Topic[] | null} */ (await get("topics"));
     this.hasBroker = topics !== null;
     this.topics = topics ?? [];
@@ -116,18 +117,4 @@ export class State {
 /** @param {number[]} values */
 function sum(values) {
   return values.reduce((all, value) => all + value, 0);
-}
-
-/**
- * Returns the members as another node sees them, or null if it cannot be reached: it may be the one
- * that has failed.
- * @param {number} index
- * @returns {Promise<View | null>}
- */
-async function otherView(index) {
-  try {
-    return view(/** @type {Member[]} */ (await get(`views/${index}`)));
-  } catch {
-    return null;
-  }
 }

@@ -39,18 +39,19 @@ function memberRow(member, median, nameOf, mayChange) {
   const isGone = !isLive(member);
   const addresses = addressesOf(member).map((it) => plain(it));
   const tags = tagsOf(member).map((it) => plain(it));
+  const timeLook = (/** @type {number | null} */ seconds) => (seconds === null ? "number quiet" : "number");
   return {
     key: member.node,
     look: isGone ? "gone" : "",
     cells: [
       { text: label(member.name, member.node), look: "name", title: `${plain(member.name)} ${member.node}` },
       { text: stateOf(member), look: `state ${member.standing}` },
-      { text: duration(member.status_seconds), look: "number wide" },
+      { text: duration(member.status_seconds), look: timeLook(member.status_seconds) },
       { text: how === "" ? "–" : plain(how), look: isLost ? "reach bad" : isOnFallback(member) ? "reach warn" : "reach", title: why },
-      { text: millis(member.round_trip_seconds), look: `number wide ${isSlow(member, median) ? "warn" : ""}`.trim() },
-      { text: duration(member.silent_seconds), look: "number wide" },
-      { text: addresses.join("  "), look: "addresses", whole: addresses.join("\n") },
-      { text: tags.join("  "), look: "tags", whole: tags.join("\n") },
+      { text: millis(member.round_trip_seconds), look: isSlow(member, median) ? "number warn" : timeLook(member.round_trip_seconds) },
+      { text: duration(member.silent_seconds), look: timeLook(member.silent_seconds) },
+      { text: addresses.join("  "), look: "addresses", whole: () => addresses.join("\n") },
+      { text: tags.join("  "), look: "tags", whole: () => tags.join("\n") },
       isGone && mayChange ? { text: "Forget…", look: "action", action: "forget" } : { text: "", look: "action" },
     ],
   };
@@ -99,7 +100,7 @@ export function topicRows(topics, rates, { find, order, max }) {
       case "queued":
         return it.queued.messages;
       default:
-        return (it.blocked ? 1e15 : 0) + it.queued.messages + it.dead_lettered + it.given_up + it.gaps + sum(it.dropped);
+        return (it.blocked ? 1e15 : 0) + it.queued.messages + it.dead_lettered + it.given_up + it.gaps + sum(it.dropped) + sum(it.refused);
     }
   };
   const ranked = found.map((topic) => ({ topic, rank: rank(topic) }));
@@ -113,23 +114,25 @@ export function topicRows(topics, rates, { find, order, max }) {
  * @returns {Row}
  */
 function topicRow(it, rates) {
-  const dropped = sum(it.dropped) + sum(it.refused);
+  const dropped = sum(it.dropped);
+  const refused = sum(it.refused);
   const dead = it.dead_lettered + it.given_up;
   const parked = it.parked_jobs?.messages ?? 0;
-  const trouble = (/** @type {number} */ value) => `number wide ${value === 0 ? "quiet" : "warn"}`;
+  const trouble = (/** @type {number} */ value) => `number ${value === 0 ? "quiet" : "warn"}`;
   return {
     key: it.topic,
     cells: [
       { text: plain(it.topic), look: "name", title: plain(it.routing) },
       { text: rate(rates.of(`in ${it.topic}`)), look: "number", history: rates.history(`in ${it.topic}`) },
       { text: rate(rates.of(`out ${it.topic}`)), look: "number", history: rates.history(`out ${it.topic}`) },
-      { text: count(it.subscribers), look: "number wide" },
+      { text: count(it.subscribers), look: "number" },
       { text: count(it.queued.messages), look: `number ${it.blocked ? "bad" : ""}`.trim(), title: bytes(it.queued.bytes) },
-      { text: it.subscribers === 0 ? "–" : count(it.deepest.messages), look: "number wide", title: `${bytes(it.deepest.bytes)} wait for one subscriber` },
+      { text: it.subscribers === 0 ? "–" : count(it.deepest.messages), look: "number", title: `${bytes(it.deepest.bytes)} wait for one subscriber` },
       { text: count(it.gaps), look: trouble(it.gaps) },
       { text: count(parked), look: trouble(parked) },
       { text: count(dead), look: trouble(dead) },
-      { text: count(dropped), look: trouble(dropped) },
+      { text: count(dropped), look: trouble(dropped), title: reasons(it.dropped) },
+      { text: count(refused), look: trouble(refused), title: reasons(it.refused) },
     ],
   };
 }
@@ -166,8 +169,8 @@ export function transportRows(status, rates) {
       { text: count(it.conns), look: "number" },
       { text: byteRate(rates.of(`in ${scheme}://`)), look: "number", history: rates.history(`in ${scheme}://`), title: `${bytes(it.bytes_in)} in all` },
       { text: byteRate(rates.of(`out ${scheme}://`)), look: "number", history: rates.history(`out ${scheme}://`), title: `${bytes(it.bytes_out)} in all` },
-      { text: millis(it.round_trip_seconds?.p50), look: "number wide" },
-      { text: count(it.failed_dials), look: `number wide ${it.failed_dials === 0 ? "quiet" : ""}`.trim() },
+      { text: millis(it.round_trip_seconds?.p50), look: "number" },
+      { text: count(it.failed_dials), look: `number ${it.failed_dials === 0 ? "quiet" : ""}`.trim() },
     ],
   }));
 }
@@ -216,6 +219,15 @@ export function refusalRows(status) {
  */
 function sum(counts) {
   return Object.values(counts).reduce((all, it) => all + it, 0);
+}
+
+/**
+ * Returns a text such as "full: 3, too large: 1".
+ * @param {Record<string, number>} counts
+ * @returns {string}
+ */
+function reasons(counts) {
+  return Object.entries(counts).filter(([, it]) => it > 0).map(([why, it]) => `${words(why)}: ${count(it)}`).join(", ");
 }
 
 const CLASSES = new Map([["bulk", "messages of the application"], ["control", "probes"], ["gossip", "gossip messages"]]);

@@ -25,6 +25,16 @@ after(() => browser?.close());
 export async function pageOf(t, mock) {
   const url = await mock.start();
   t.after(() => mock.stop());
+  return pageAt(t, url);
+}
+
+/**
+ * Opens a page until the end of the test, which fails if the page throws.
+ * @param {TestContext} t
+ * @param {string} url
+ * @returns {Promise<Page>}
+ */
+export async function pageAt(t, url) {
   const { page, problems } = await open(browser, url);
   t.after(async () => {
     await page.close();

@@ -1,32 +1,14 @@
 // The page as `rumormill dashboard` serves it, with real nodes and a real broker.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { SKIP, launch, open } from "./browser.js";
-
-const TARGET = process.env["CARGO_TARGET_DIR"] ?? fileURLToPath(new URL("../../../target", import.meta.url));
-const PROGRAM = process.env["RUMORMILL"] ?? join(TARGET, "debug", "rumormill");
-const NO_PROGRAM = process.env["CI"] !== "true" && !existsSync(PROGRAM) ? `there is no ${PROGRAM}: run \`cargo build\`` : false;
-
-/**
- * Returns a function that runs the program until the end of a test.
- * @param {import("node:test").TestContext} t
- */
-function runner(t) {
-  return (/** @type {string[]} */ ...args) => {
-    const child = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "inherit"] });
-    t.after(() => child.kill("SIGKILL"));
-    return { child, lines: createInterface({ input: child.stdout })[Symbol.asyncIterator]() };
-  };
-}
+import { NO_PROGRAM, runner } from "./program.js";
 
 test("the dashboard shows a cluster, and a node that fails", { skip: SKIP || NO_PROGRAM }, async (t) => {
   const folder = await mkdtemp(join(tmpdir(), "rumormill-page-"));

@@ -109,3 +109,27 @@ for (const [pattern = "", ...parts] of SIMILAR_NAMES) {
     assert.ok(texts.every((text) => text.length <= 16), texts.join(" "));
   });
 }
+
+test("no width hides a count or a time, or needs scrolling to the side for it", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  const trouble = { gaps: 11, parked_jobs: { messages: 12, bytes: 1 }, dead_lettered: 13, dropped: { oldest: 14 }, refused: { full: 15 } };
+  mock.topics = () => [topic("orders.europe.checkout.payments.retries.with-a-long-name", 1, trouble)];
+  const page = await pageOf(t, mock);
+  const cells = [
+    ...["Gaps", "Parked jobs", "Dead letters", "Dropped", "Refused"].map((column, index) => ["topics", column, String(11 + index)]),
+    ["transports", "Failed dials", "1"],
+    ["members", "Round trip", "0.8 ms"],
+  ];
+  for (const width of [320, 700, 900, 1101, 1280]) {
+    await page.setViewportSize({ width, height: 800 });
+    for (const [table, column, text = ""] of cells) {
+      const cell = page.locator(`#${table}-rows [data-column="${column}"]`, { hasText: text });
+      await cell.scrollIntoViewIfNeeded();
+      const { overflow, isLabelled } = await cell.evaluate((element) => ({
+        overflow: (element.closest(".scroll")?.scrollWidth ?? 0) - (element.closest(".scroll")?.clientWidth ?? 0),
+        isLabelled: element.closest("table")?.tHead?.checkVisibility() || getComputedStyle(element, "::before").content !== "none",
+      }));
+      assert.deepEqual({ overflow, isLabelled }, { overflow: 0, isLabelled: true }, `${column} at ${width} pixels`);
+    }
+  }
+});

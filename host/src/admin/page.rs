@@ -51,6 +51,7 @@ const FILES: &[File] = files![
     ("/page/alerts.js", SCRIPT, "alerts.js"),
     ("/page/api.js", SCRIPT, "api.js"),
     ("/page/attention.js", SCRIPT, "attention.js"),
+    ("/page/changes.js", SCRIPT, "changes.js"),
     ("/page/dialogs.js", SCRIPT, "dialogs.js"),
     ("/page/elements.js", SCRIPT, "elements.js"),
     ("/page/events.js", SCRIPT, "events.js"),
@@ -67,6 +68,7 @@ const FILES: &[File] = files![
     ("/page/screen.js", SCRIPT, "screen.js"),
     ("/page/state.js", SCRIPT, "state.js"),
     ("/page/tables.js", SCRIPT, "tables.js"),
+    ("/page/views.js", SCRIPT, "views.js"),
 ];
 
 #[cfg(test)]
@@ -82,7 +84,7 @@ mod tests {
         let count = entries.filter(|entry| entry.path().is_file()).count();
         assert_eq!(count, FILES.len(), "each file of the folder has a row in FILES");
         let bytes: usize = FILES.iter().map(|(.., text)| text.len()).sum();
-        assert!(bytes < 150_000, "{bytes}");
+        assert!(bytes < 170_000, "{bytes}");
     }
 
     #[test]

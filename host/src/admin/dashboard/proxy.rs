@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Body as _, Frame, Incoming},
-    header::{HeaderValue, SET_COOKIE},
+    header::{AUTHORIZATION, HeaderValue, SET_COOKIE},
     http::request::Parts,
 };
 use rumormill_transport_api::with_causes;
@@ -45,10 +45,17 @@ impl Proxy {
     async fn respond(&self, head: &Parts) -> Result<Response<Body>, HttpError> {
         let path = head.uri.path();
         let query = head.uri.query().unwrap_or_default();
+        // The page asks for a token when the node refuses the one that the dashboard has started with.
+        let token = head.headers.get(AUTHORIZATION);
+        let token = token.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         match self.gate.admit(&head.method, path, query, &head.headers) {
             Ok(Admitted::Cookie) => Ok(self.open_page()),
-            Ok(Admitted::Path(path)) if head.method == Method::GET => self.get(path, query).await,
-            Ok(Admitted::Path(path)) if head.method == Method::POST => self.post(path, query).await,
+            Ok(Admitted::Path(path)) if head.method == Method::GET => {
+                self.get(path, query, token).await
+            }
+            Ok(Admitted::Path(path)) if head.method == Method::POST => {
+                self.post(path, query, token).await
+            }
             Ok(Admitted::Path(_)) => Err(HttpError::method_not_allowed("GET, POST")),
             Err(refused) => Ok(refusal(refused)),
         }
@@ -69,9 +76,17 @@ impl Proxy {
         response
     }
 
-    async fn get(&self, path: &str, query: &str) -> Result<Response<Body>, HttpError> {
+    async fn get(
+        &self,
+        path: &str,
+        query: &str,
+        token: Option<&str>,
+    ) -> Result<Response<Body>, HttpError> {
         if let Some(file) = page::file(path) {
             return Ok(file);
+        }
+        if path == "/address" {
+            return Ok(json_response(&self.client.addr().to_string()));
         }
         if path == "/views" {
             let addrs = self.others.iter().map(|client| client.addr().to_string());
@@ -80,28 +95,35 @@ impl Proxy {
         if let Some(number) = path.strip_prefix("/views/") {
             let client = number.parse().ok().and_then(|number: usize| self.others.get(number));
             let client = client.ok_or_else(no_such_path)?;
-            return Ok(json_bytes(client.get("/members").await.map_err(failure)?));
+            return Ok(json_bytes(view(client, token).await.map_err(failure)?));
         }
+        let client = with_token(&self.client, token).map_err(failure)?;
         if path == "/events" {
-            let lines = self.client.follow(&format!("{path}?{query}")).await.map_err(failure)?;
+            let lines = client.follow(&format!("{path}?{query}")).await.map_err(failure)?;
             let body = LineStream::new(lines).boxed_unsync();
             return Ok(stream_response(body));
         }
         if path == "/metrics" {
-            let page = self.client.get(path).await.map_err(failure)?;
+            let page = client.get(path).await.map_err(failure)?;
             return Ok(bytes_response(StatusCode::OK, "text/plain; charset=utf-8", page));
         }
         if !READ.contains(&path) {
             return Err(no_such_path());
         }
-        Ok(json_bytes(self.client.get(path).await.map_err(failure)?))
+        Ok(json_bytes(client.get(path).await.map_err(failure)?))
     }
 
-    async fn post(&self, path: &str, query: &str) -> Result<Response<Body>, HttpError> {
+    async fn post(
+        &self,
+        path: &str,
+        query: &str,
+        token: Option<&str>,
+    ) -> Result<Response<Body>, HttpError> {
         if !CHANGE.contains(&path) {
             return Err(no_such_path());
         }
-        let client = self.client.clone().with_deadline(CHANGE_TIMEOUT);
+        let client =
+            with_token(&self.client, token).map_err(failure)?.with_deadline(CHANGE_TIMEOUT);
         let path = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
         Ok(json_bytes(client.post(&path, "").await.map_err(failure)?))
     }
@@ -120,6 +142,22 @@ impl RequestHandler for Proxy {
         let is_endless = response.body().size_hint().upper().is_none();
         conn.set_timeout((!is_endless).then_some(RESPONSE_TIMEOUT));
         response
+    }
+}
+
+/// Returns the client with the token that the operator has entered, if there is one.
+fn with_token(client: &Client, token: Option<&str>) -> Result<Client, ClientError> {
+    token.map_or_else(|| Ok(client.clone()), |token| client.clone().with_token(token))
+}
+
+/// Returns the members as another node sees them. Unlike `/members`, `/routes` waits for no tags.
+async fn view(client: &Client, token: Option<&str>) -> Result<Bytes, ClientError> {
+    match with_token(client, token)?.get("/routes").await {
+        // Tokens are replaced one node at a time, so this one may still have the former token.
+        Err(ClientError::Refused { status: 401, .. }) if token.is_some() => {
+            client.get("/routes").await
+        }
+        members => members,
     }
 }
 
@@ -188,7 +226,10 @@ async fn next_line(mut lines: Lines) -> (Option<Bytes>, Lines) {
 }
 
 /// The JSON that the page reads. Besides events and metrics, it needs nothing else of the admin API.
-const READ: [&str; 6] = ["/conns", "/members", "/node", "/process", "/status", "/topics"];
+///
+/// No query is passed on, so `/parked` shows no job. Its refusal shows whether the token may operate the node.
+const READ: [&str; 7] =
+    ["/conns", "/members", "/node", "/parked", "/process", "/status", "/topics"];
 /// What the page changes, after it has asked.
 const CHANGE: [&str; 3] = ["/forget", "/leave", "/reload"];
 /// Longer than a node waits for its program to reload.

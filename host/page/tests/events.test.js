@@ -1,0 +1,46 @@
+// The list of events says what has changed, and hides nothing without saying so.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SKIP } from "./browser.js";
+import { pageOf } from "./fixture.js";
+import { Mock, member } from "./mock.js";
+
+test("a change is compared with the event before it, and with the members only after the history", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  const about = (/** @type {number} */ index) => ({ event: "state", node: member(index).node, name: member(index).name, readiness: "ready" });
+  mock.members = [member(0, { tags: { role: "web" } }), member(1, { tags: { zone: "b" } }), member(2, { tags: { gpu: "", role: "db" } })];
+  mock.history = [
+    { ...about(0), at_ms: 1, tags: { role: "web" } },
+    { ...about(1), at_ms: 2, event: "joined" },
+    { ...about(1), at_ms: 3, tags: { zone: "a" } },
+    { ...about(1), at_ms: 3, tags: { zone: "b" } },
+  ];
+  const page = await pageOf(t, mock);
+  await mock.connected();
+  mock.send({ ...about(2), tags: { role: "db" }, readiness: "draining" });
+  mock.send({ ...about(2), event: "updated", name: "renamed", addresses: ["tcp://10.0.1.2:7946"] });
+  const rows = page.locator("#events tr");
+  await rows.nth(5).waitFor();
+  assert.deepEqual(await rows.evaluateAll((all) => all.map((row) => [...row.querySelectorAll("td")].map((cell) => cell.textContent))), [
+    ["renamed has new addresses or a new name", "its name was member-2, added tcp://10.0.1.2:7946, removed tcp://10.0.0.2:7946"],
+    ["member-2 is draining, and has changed its tags", "removed gpu"],
+    ["member-1 has changed its tags", "zone=a → zone=b"],
+    ["member-1 has changed its tags", "added zone=a"],
+    ["member-1 has joined", ""],
+    ["member-0 has reported its tags and readiness", "role=web; ready"],
+  ]);
+});
+
+test("a flood of rumors displaces no event of a member, and a withheld payload says so", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  const rumor = { event: "rumor", at_ms: 2, origin: member(1).node, bytes: 6, payload: { text: "", base64: null } };
+  mock.history = [{ event: "failed", at_ms: 1, node: member(2).node }, ...Array.from({ length: 500 }, () => rumor)];
+  const page = await pageOf(t, mock);
+  await page.locator("#events tr", { hasText: "member-2 has failed" }).waitFor();
+  await page.locator("#events .details", { hasText: "6 B, which a token that can only read does not get" }).nth(99).waitFor();
+  await page.locator("#events-kind").selectOption("members");
+  await page.getByText("This filter hides 100 or more events.").waitFor();
+  await page.locator("#events-kind").selectOption("messages");
+  await page.getByText("This filter hides 1 event.").waitFor();
+});
