@@ -2,8 +2,10 @@
 
 use std::{
     fmt,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
+
+use jiff::civil::datetime;
 
 /// A time of day in seconds since 1970, shown as `2026-11-21T23:08:00Z` (RFC 3339).
 // Complete: it is one number.
@@ -38,7 +40,8 @@ impl ClockDifference {
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since_epoch = Duration::from_secs(self.0.min(MAX_SECONDS));
-        write!(f, "{}", humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch))
+        // jiff's own `Timestamp` ends a day before the year 10000.
+        write!(f, "{:.0}Z", datetime(1970, 1, 1, 0, 0, 0, 0).saturating_add(since_epoch))
     }
 }
 

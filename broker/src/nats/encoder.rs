@@ -1,5 +1,6 @@
 //! Turns messages into the bytes that a NATS client gets.
 
+use core::fmt::NumBuffer;
 use std::io::IoSlice;
 
 use bytes::{Buf, Bytes};
@@ -111,7 +112,7 @@ impl Head<'_> {
     #[inline]
     pub(super) fn encode(&self, len: usize, into: &mut Vec<u8>) {
         let headers_len = self.headers_len();
-        let mut digits = itoa::Buffer::new();
+        let mut digits = NumBuffer::new();
         if headers_len != 0 {
             into.push(b'H');
         }
@@ -127,9 +128,9 @@ impl Head<'_> {
             push_argument(reply_to);
         }
         if headers_len != 0 {
-            push_argument(digits.format(headers_len).as_bytes());
+            push_argument(headers_len.format_into(&mut digits).as_bytes());
         }
-        into.extend_from_slice(digits.format(headers_len + len).as_bytes());
+        into.extend_from_slice((headers_len + len).format_into(&mut digits).as_bytes());
         into.extend_from_slice(b"\r\n");
         self.headers.iter().for_each(|part| into.extend_from_slice(part));
     }

@@ -1,6 +1,8 @@
 //! Times as in RFC 3339, to the millisecond.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
+
+use jiff::civil::datetime;
 
 #[cfg(feature = "node")]
 pub(crate) use rumormill_identity::Timestamp;
@@ -17,7 +19,7 @@ pub(crate) fn now() -> String {
 
 /// Formats a time since 1970.
 pub(crate) fn rfc3339(since_epoch: Duration) -> String {
-    humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch.min(MAX)).to_string()
+    format!("{:.3}Z", datetime(1970, 1, 1, 0, 0, 0, 0).saturating_add(since_epoch.min(MAX)))
 }
 
 #[cfg(feature = "node")]
@@ -32,6 +34,7 @@ mod tests {
     #[test]
     fn times_have_milliseconds() {
         assert_eq!(rfc3339(Duration::from_millis(86_400_007)), "1970-01-02T00:00:00.007Z");
+        assert_eq!(rfc3339(Duration::from_micros(999_999)), "1970-01-01T00:00:00.999Z");
         assert_eq!(rfc3339(Duration::MAX), "9999-12-31T23:59:59.000Z");
     }
 }

@@ -1,5 +1,6 @@
 //! What waits for the hub: messages, changes of subscriptions, and control lines.
 
+use core::fmt::NumBuffer;
 use std::{collections::HashSet, mem, sync::Arc};
 
 use rumormill_primitives::sync::Mutex;
@@ -262,7 +263,7 @@ impl Head<'_> {
     /// Appends the control line and the headers for a payload of `len` bytes.
     fn encode(&self, len: usize, into: &mut Vec<u8>) {
         let headers_len = self.headers_len();
-        let mut digits = itoa::Buffer::new();
+        let mut digits = NumBuffer::new();
         into.extend_from_slice(if headers_len == 0 { b"LMSG " } else { b"HMSG " });
         let mut push_argument = |argument: &[u8]| {
             into.extend_from_slice(argument);
@@ -277,9 +278,9 @@ impl Head<'_> {
         }
         self.groups.iter().for_each(|group| push_argument(group.as_bytes()));
         if headers_len > 0 {
-            push_argument(digits.format(headers_len).as_bytes());
+            push_argument(headers_len.format_into(&mut digits).as_bytes());
         }
-        into.extend_from_slice(digits.format(headers_len + len).as_bytes());
+        into.extend_from_slice((headers_len + len).format_into(&mut digits).as_bytes());
         into.extend_from_slice(b"\r\n");
         self.headers.iter().for_each(|part| into.extend_from_slice(part));
     }
