@@ -20,6 +20,7 @@ pub(crate) mod write_loop;
 use std::{
     convert::Infallible,
     future::pending,
+    mem::DropGuard,
     pin::pin,
     sync::{Arc, Once},
     time::Duration,
@@ -133,7 +134,7 @@ async fn run_established(
     let since = Instant::now();
     let _active =
         counters.open(if context.is_dialled { Opened::Dialled } else { Opened::Accepted });
-    let handover = HandOverOnDrop(&context);
+    let handover = DropGuard::new((), |()| hand_over_at_end(&context));
     let input_limiter = InputLimiter::new(info, established.last_flight);
     let reason = {
         let closed = pin!(async {
@@ -359,15 +360,11 @@ fn broken(why: ConnFailure) -> &'static str {
 }
 
 /// Hands the unacked frames of a conn over to the next one, however it ends.
-struct HandOverOnDrop<'a>(&'a ConnContext);
-
-impl Drop for HandOverOnDrop<'_> {
-    fn drop(&mut self) {
-        let peer = &self.0.peer;
-        self.0.hand_over_all();
-        if peer.is_forgotten() {
-            Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane, GiveUp::PeerRemoved));
-        }
+fn hand_over_at_end(context: &ConnContext) {
+    let peer = &context.peer;
+    context.hand_over_all();
+    if peer.is_forgotten() {
+        Lane::ALL.iter().for_each(|lane| peer.give_up_retransmits(*lane, GiveUp::PeerRemoved));
     }
 }
 

@@ -24,6 +24,7 @@ mod watched;
 
 use std::{
     collections::BTreeSet,
+    mem::DropGuard,
     net::IpAddr,
     pin::pin,
     sync::{Arc, OnceLock},
@@ -164,7 +165,8 @@ impl Endpoint {
     /// Not cancel-safe: dropping the future aborts everything at once.
     pub async fn close(&self, deadline: Duration) -> CloseReport {
         let until = saturating_add(Instant::now(), deadline);
-        let _guard = AbortOnDrop(&self.inner);
+        // This also closes the inboxes: their readers must not wait until the endpoint itself is dropped.
+        let _guard = DropGuard::new((), |()| self.inner.abort());
         let before = *self.dropped_before_close.get_or_init(|| count_unsent(&self.snapshot()));
         self.inner.tasks.close();
         self.inner.shared.dials.close();
@@ -523,16 +525,6 @@ impl PeerInfo {
 impl Drop for Endpoint {
     fn drop(&mut self) {
         self.inner.abort();
-    }
-}
-
-/// Aborts the remaining tasks when `close` returns or its future is dropped, and closes the
-/// inboxes: their readers must not wait until the endpoint itself is dropped.
-struct AbortOnDrop<'a>(&'a EndpointInner);
-
-impl Drop for AbortOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 

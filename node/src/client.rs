@@ -13,7 +13,7 @@ mod redial;
 mod search;
 mod wire;
 
-use std::{fmt, mem, sync::Arc, time::Duration};
+use std::{fmt, mem::DropGuard, sync::Arc, time::Duration};
 
 use rumormill_config::Loaded;
 use rumormill_endpoint::Endpoint;
@@ -171,11 +171,11 @@ impl Client {
     /// Before that, it waits up to a second for dropped streams that still send their flushed bytes.
     pub async fn close(&self) {
         let runtime = Handle::current();
-        let cut = CutOnDrop(&self.0, &runtime);
+        let cut = DropGuard::new((), |()| cut_conns(&self.0, &runtime));
         let finished = self.0.parts.protocols.finish_dropped_streams();
         timeout(CLOSE_TIMEOUT, finished).await.unwrap_or_default();
         // From here on, the close of the endpoint cuts the conns if it is dropped.
-        mem::forget(cut);
+        DropGuard::dismiss(cut);
         self.0.tasks.lock().abort_all();
         self.0.parts.close(FollowError::Closed).await;
         self.0.state_lock.lock().take();
@@ -275,16 +275,11 @@ impl Drop for Inner {
 }
 
 /// Ends a client whose `close` is dropped while it waits for streams.
-struct CutOnDrop<'a>(&'a Inner, &'a Handle);
-
-impl Drop for CutOnDrop<'_> {
-    fn drop(&mut self) {
-        let Self(inner, runtime) = self;
-        inner.tasks.lock().abort_all();
-        inner.parts.end(FollowError::Closed);
-        let endpoint = inner.parts.endpoint.clone();
-        runtime.spawn(boxed(async move { drop(endpoint.close(Duration::ZERO).await) }));
-    }
+fn cut_conns(inner: &Inner, runtime: &Handle) {
+    inner.tasks.lock().abort_all();
+    inner.parts.end(FollowError::Closed);
+    let endpoint = inner.parts.endpoint.clone();
+    runtime.spawn(boxed(async move { drop(endpoint.close(Duration::ZERO).await) }));
 }
 
 impl fmt::Debug for Client {

@@ -6,7 +6,7 @@
 //! An opener that knows its whole request may send it right behind the open, which saves a round trip. That is
 //! ordinary data of the stream: it is limited by the windows, and sent again if the peer could not place it.
 
-use std::{convert::Infallible, future::pending, pin::Pin, time::Duration};
+use std::{convert::Infallible, future::pending, mem::DropGuard, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{
@@ -19,7 +19,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     call::{explain, local},
     caller::Caller,
-    dispatcher::Dispatcher,
     error::{CallError, Error, ErrorKind, Failure},
     handlers::Origin,
     link::Link,
@@ -134,7 +133,11 @@ impl PendingOpen {
             .streams
             .add(to, id, link.clone(), Opening::Accepted)
             .ok_or(ErrorKind::Busy)?;
-        let unopened = RemoveOnDrop(dispatcher, to, &driver);
+        // Removes and resets the stream unless it is opened.
+        let unopened = DropGuard::new((), |()| {
+            driver.give_up_unacked();
+            dispatcher.streams.remove(to, driver.id());
+        });
         let early = early.filter(|bytes| dispatcher.streams.may_send_early(to, bytes.len()));
         let tracked = self.delays_leave.then(|| dispatcher.track_stream(&self.name)).flatten();
         let mut request = Request::head(RequestKind::Open, self.name.as_bytes(), 8);
@@ -149,7 +152,7 @@ impl PendingOpen {
             dispatcher.streams.on_refused_by(to);
             return Err(Failure::of_reply(status, &body));
         }
-        std::mem::forget(unopened);
+        DropGuard::dismiss(unopened);
         let peer = Origin { session, node: to };
         Ok(Stream::start(dispatcher, peer, driver, &self.name, Metadata::new(), None, tracked))
     }
@@ -235,16 +238,6 @@ async fn repeat(
                 until = Instant::now() + wait;
             }
         }
-    }
-}
-
-/// Removes and resets a stream that was not opened.
-struct RemoveOnDrop<'a>(&'a Dispatcher, NodeId, &'a Driver);
-
-impl Drop for RemoveOnDrop<'_> {
-    fn drop(&mut self) {
-        self.2.give_up_unacked();
-        self.0.streams.remove(self.1, self.2.id());
     }
 }
 

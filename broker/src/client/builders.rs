@@ -1,14 +1,13 @@
 //! Messages, requests and subscriptions that take options, and start when they are awaited.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{mem::DropGuard, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::{
     AckPolicy, ClientError, Delivery, Message, PublishError, Receipt, RequestError, Subscription,
-    config::SubscribeOptions, handle::ClientHandle, inner::ClientInner, outbox::Ticket,
-    replies::Replies,
+    config::SubscribeOptions, handle::ClientHandle, replies::Replies,
 };
 use crate::{NameError, TopicName, wire::StartAt};
 
@@ -47,10 +46,13 @@ impl PublishBuilder {
             inner.with_outbox(|outbox, _| outbox.publish_named_or_wait(&name, block))?;
         if let Some(ticket) = ticket {
             // Cancel-safe: the guard withdraws a message that still waits.
-            let guard = WaitGuard { inner, ticket };
+            let withdraw = || inner.with_outbox(|outbox, _| outbox.withdraw(ticket));
+            let _guard = DropGuard::new((), |()| {
+                withdraw();
+            });
             match timeout(max_wait, &mut receipt).await {
                 Ok(outcome) => return Ok(outcome?),
-                Err(_) if guard.withdraw() => return Err(PublishError::Full.into()),
+                Err(_) if withdraw() => return Err(PublishError::Full.into()),
                 Err(_) => (),
             }
         }
@@ -209,24 +211,6 @@ impl IntoFuture for SubscribeBuilder {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.subscribe())
-    }
-}
-
-/// Withdraws a message that waits for the client's buffer when it is dropped.
-struct WaitGuard<'a> {
-    inner: &'a ClientInner,
-    ticket: Ticket,
-}
-
-impl WaitGuard<'_> {
-    fn withdraw(&self) -> bool {
-        self.inner.with_outbox(|outbox, _| outbox.withdraw(self.ticket))
-    }
-}
-
-impl Drop for WaitGuard<'_> {
-    fn drop(&mut self) {
-        self.withdraw();
     }
 }
 

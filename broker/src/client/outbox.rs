@@ -15,7 +15,6 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
-pub(super) use self::waiting::Ticket;
 use self::waiting::Waiting;
 use super::{
     inbox::Inbox,

@@ -7,7 +7,7 @@
 //! Waiting messages are acked already, so they outlast their conn. If the backlogs are full, they hold the place
 //! of that conn until they are delivered. Their bytes are bounded by the [overflow](crate::inbox::overflow).
 
-use std::{pin::pin, sync::Arc};
+use std::{mem::DropGuard, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_primitives::task::BoxFuture;
@@ -44,14 +44,16 @@ impl ConnContext {
             // The first poll has to join the queue, even if the task is due to yield.
             None => Turn::Queued(Box::pin(unconstrained(inbox_turn.clone().lock_owned()))),
         };
-        let mut waiting = KeepOnDrop { context: self, acked: Some(Acked { messages, turn }) };
+        // If the read loop is dropped, the messages that still wait are left to `keep_acked`.
+        let mut waiting =
+            DropGuard::new(Some(Acked { messages, turn }), |acked| *self.acked.lock() = acked);
         let mut position = None;
-        while let Some(Acked { messages, turn }) = &mut waiting.acked {
+        while let Some(Acked { messages, turn }) = &mut *waiting {
             turn.wait().await;
             let must_read_on = self.must_read_on();
             let permit = if !backlog.is_active() {
                 if position.get_or_insert_with(|| inbox.enqueue(messages)).offer(messages) {
-                    waiting.acked = None;
+                    *waiting = None;
                     return;
                 }
                 (inbox.is_slow() && must_read_on)
@@ -65,7 +67,7 @@ impl ConnContext {
                 continue;
             };
             if let Some(permit) = permit
-                && let Some(acked) = waiting.acked.take()
+                && let Some(acked) = waiting.take()
             {
                 return acked.defer(&self.shared, &self.peer, Room::Bytes { _permit: permit });
             }
@@ -159,12 +161,6 @@ enum Turn {
     Held { _guard: OwnedMutexGuard<()> },
 }
 
-/// Leaves waiting messages to [`ConnContext::keep_acked`] if the read loop is dropped.
-struct KeepOnDrop<'a> {
-    context: &'a ConnContext,
-    acked: Option<Acked>,
-}
-
 impl Acked {
     fn defer(self, shared: &Arc<Shared>, peer: &Arc<Peer>, room: Room) {
         debug_assert!(matches!(self.turn, Turn::Held { .. }));
@@ -180,12 +176,6 @@ impl Turn {
         if let Self::Queued(queued) = self {
             *self = Self::Held { _guard: queued.await };
         }
-    }
-}
-
-impl Drop for KeepOnDrop<'_> {
-    fn drop(&mut self) {
-        *self.context.acked.lock() = self.acked.take();
     }
 }
 

@@ -4,7 +4,7 @@
 //! one. A request is repeated only if the caller allows it, since it may be the reply that was
 //! lost.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem::DropGuard, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::{Delivery, NodeId};
@@ -100,7 +100,8 @@ impl Endpoint {
         let endpoint = &self.inner;
         let deadline = saturating_add(Instant::now(), within);
         let peer = endpoint.peer(to).ok_or(SendError::UnknownPeer)?;
-        let guard = CancelOnDrop { endpoint, peer: &peer, id: endpoint.shared.next_request_id() };
+        let id = endpoint.shared.next_request_id();
+        let _guard = DropGuard::new((), |()| cancel(endpoint, &peer, id));
         // By then it is known whether a frame was lost over datagrams, be it the request or the reply.
         let reply_timeout = AckTimeouts::of(Delivery::Datagram, endpoint.config.timeouts).silence();
         if attempts > 1 {
@@ -109,15 +110,12 @@ impl Endpoint {
         let mut attempt = 1;
         loop {
             let kind = if attempt == 1 { Attempt::First } else { Attempt::Repeated };
-            let mut reply = peer.requests.add(guard.id, kind);
+            let mut reply = peer.requests.add(id, kind);
             if endpoint.shared.has_protocols() {
                 endpoint.await_replies(&peer);
             }
-            let payload = Payload {
-                class: Class::Bulk,
-                kind: Kind::Request(guard.id),
-                bytes: request.clone(),
-            };
+            let payload =
+                Payload { class: Class::Bulk, kind: Kind::Request(id), bytes: request.clone() };
             match self.send_in(to, Lane::Bulk, payload) {
                 Err(SendError::Closed) if attempt > 1 => return Err(RequestError::Closed),
                 // The request was sent before, and its reply may still arrive.
@@ -191,22 +189,13 @@ fn may_retry(endpoint: &EndpointInner) -> bool {
     endpoint.request_retries.lock().spend()
 }
 
-/// Cancels a pending request when it is dropped.
-struct CancelOnDrop<'a> {
-    endpoint: &'a Arc<EndpointInner>,
-    peer: &'a Arc<Peer>,
-    id: u64,
-}
-
-impl Drop for CancelOnDrop<'_> {
-    fn drop(&mut self) {
-        let progress = self.peer.requests.withdraw(self.id);
-        if progress.is_some_and(|progress| progress != Progress::Queued)
-            && self.endpoint.shared.has_protocols()
-        {
-            let id = Bytes::copy_from_slice(&self.id.to_be_bytes());
-            self.endpoint.shared.signal(self.peer, INBOX_CANCEL, id);
-        }
+/// Cancels a request, if it is still pending.
+fn cancel(endpoint: &EndpointInner, peer: &Arc<Peer>, id: u64) {
+    let progress = peer.requests.withdraw(id);
+    if progress.is_some_and(|progress| progress != Progress::Queued)
+        && endpoint.shared.has_protocols()
+    {
+        endpoint.shared.signal(peer, INBOX_CANCEL, Bytes::copy_from_slice(&id.to_be_bytes()));
     }
 }
 

@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
+    mem::DropGuard,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -58,9 +59,6 @@ type Frames = BTreeMap<NodeId, Bytes>;
 /// Counts a handler until it is dropped.
 struct Reader<'a>(&'a Directory);
 
-/// Ends the handlers when the task does. Their list would be stale.
-struct EndOnDrop(Arc<Directory>);
-
 impl Directory {
     /// Serves the protocol, and returns the places for followers and the task.
     ///
@@ -93,12 +91,12 @@ impl Directory {
         let protocol = Protocol::streams(PROTOCOL, weak, handler).concurrency(max_conns);
         // An error means that the node has left.
         protocols.serve(protocol.reserved()).unwrap_or_default();
-        let task = EndOnDrop(directory);
+        // The handlers end when the task does, since their list would be stale.
+        let directory = DropGuard::new(directory, |directory| directory.end());
         let gossip = gossip.clone();
         let state = state.clone();
         let running = async move {
-            let task = task;
-            tokio::join!(biased; task.0.publish(&gossip, &state), task.0.forget_gone_clients());
+            tokio::join!(biased; directory.publish(&gossip, &state), directory.forget_gone_clients());
         };
         (followers, running)
     }
@@ -296,12 +294,6 @@ impl<'a> Reader<'a> {
 impl Drop for Reader<'_> {
     fn drop(&mut self) {
         self.0.state.lock().readers -= 1;
-    }
-}
-
-impl Drop for EndOnDrop {
-    fn drop(&mut self) {
-        self.0.end();
     }
 }
 

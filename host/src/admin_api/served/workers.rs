@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    mem::DropGuard,
     sync::Arc,
 };
 
@@ -50,9 +51,6 @@ struct Worker {
     /// Each of its calls holds a clone until it has its reply, which keeps the stream of a stopped worker open.
     calls: mpsc::Sender<QueuedCall>,
 }
-
-/// Takes back the room of a stopping worker's call, however that ends.
-struct CallGuard<'a>(&'a Workers);
 
 impl Workers {
     pub(super) fn new(node: &Node, protocol: &str, callers: Option<BTreeSet<NodeId>>) -> Arc<Self> {
@@ -170,7 +168,12 @@ impl Workers {
     }
 
     async fn forward(self: Arc<Self>, caller: Caller, request: Bytes) -> Forwarded {
-        let _guard = CallGuard(&self);
+        // Takes back the room of a stopping worker's call, however that ends.
+        let _guard = DropGuard::new((), |()| {
+            if self.stopping.lock().as_ref().is_some_and(|workers| !workers.is_empty()) {
+                self.update_concurrency();
+            }
+        });
         while let Some(worker) = self.choose() {
             let (taken, on_taken) = oneshot::channel();
             if worker.send(QueuedCall { caller, request: request.clone(), taken }).await.is_ok()
@@ -221,13 +224,5 @@ impl Worker {
     /// Whether one of the two serves alone, or both have one name.
     fn excludes(&self, new: &Offer) -> bool {
         self.offer.worker.is_none() || new.worker.is_none() || self.offer.worker == new.worker
-    }
-}
-
-impl Drop for CallGuard<'_> {
-    fn drop(&mut self) {
-        if self.0.stopping.lock().as_ref().is_some_and(|workers| !workers.is_empty()) {
-            self.0.update_concurrency();
-        }
     }
 }
