@@ -35,7 +35,7 @@ fn connect(to: &SockAddr, settings: &Settings) -> io::Result<(UnixStream, PeerId
     let socket = socket()?;
     socket.connect(to)?;
     let stream = UnixStream::from_std(net::UnixStream::from(socket))?;
-    prepare(&stream, settings)?;
+    prepare(&stream, settings);
     let proof = peer_identity(&stream)?;
     Ok((stream, proof))
 }

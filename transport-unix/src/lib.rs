@@ -61,7 +61,7 @@ use std::{io, sync::Arc};
 
 use rumormill_transport_api::{
     Addr, AddrUse, AnyTransport, Caps, Conn, Counters, Factory, FrameReader, FrameWriter, Info,
-    PeerIdentity, Result, Target, Transport, inventory,
+    PeerIdentity, Result, Target, Transport, inventory, request_buffer_size,
 };
 use socket2::SockRef;
 use tokio::net::{
@@ -129,9 +129,12 @@ impl Transport for Unix {
 }
 
 /// Sets the options of `stream`.
-fn prepare(stream: &UnixStream, settings: &Settings) -> io::Result<()> {
-    let bytes = settings.send_buffer.or(DEFAULT_SEND_BUFFER);
-    bytes.map_or(Ok(()), |bytes| SockRef::from(stream).set_send_buffer_size(bytes as usize))
+fn prepare(stream: &UnixStream, settings: &Settings) {
+    if let Some(bytes) = settings.send_buffer.or(DEFAULT_SEND_BUFFER) {
+        request_buffer_size("send_buffer", bytes as usize, |size| {
+            SockRef::from(stream).set_send_buffer_size(size)
+        });
+    }
 }
 
 /// Returns the identity of the peer process as the kernel knows it: the process that connected, or

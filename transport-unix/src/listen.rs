@@ -34,7 +34,7 @@ impl UnixListener {
     }
 
     fn conn(&self, stream: UnixStream) -> io::Result<UnixConn> {
-        prepare(&stream, &self.settings)?;
+        prepare(&stream, &self.settings);
         let proof = peer_identity(&stream)?;
         let remote = unnamed_addr().map_err(io::Error::other)?;
         Ok(conn(stream, self.addr.clone(), remote, proof, &self.settings))

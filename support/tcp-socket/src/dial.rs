@@ -49,7 +49,7 @@ async fn connect(
     // The kernel chooses a local port. Without this option no listener could use that port until a
     // minute after the conn has ended. On Windows the option would let two sockets share the port.
     #[cfg(unix)]
-    socket.set_reuseaddr(true)?;
+    request_option("SO_REUSEADDR", socket.set_reuseaddr(true));
     // A stalled flow needs nothing more, since each socket gets a new port.
     if fault == Some(PathFault::DropsLargePackets) {
         request_option("mss", limit_segments(&socket));

@@ -13,7 +13,7 @@ use std::{
 use rumormill_primitives::LogLimiter;
 use rumormill_transport_api::{
     AcceptErrors, Addr, AddrUse, Counters, Error, EventLoop, EventLoops, HostPort, Result,
-    bind_error,
+    bind_error, request_option,
 };
 use tokio::{
     net::{self, TcpStream},
@@ -191,8 +191,9 @@ fn bind(at: SocketAddr, settings: Settings) -> io::Result<(net::TcpListener, Soc
     let socket = settings.socket(at)?;
     // Without this option the address stays in use for a minute after conns of an earlier listener
     // have ended. On Windows it would let two listeners share the address.
-    #[cfg(unix)]
-    socket.set_reuseaddr(true)?;
+    if cfg!(unix) {
+        request_option("SO_REUSEADDR", socket.set_reuseaddr(true));
+    }
     socket.bind(at)?;
     let listener = socket.listen(settings.backlog)?;
     let bound = listener.local_addr()?;

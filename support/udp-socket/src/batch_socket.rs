@@ -52,9 +52,12 @@ impl BatchSocket {
         }
         let _ = kernel::enable_icmp_errors(&socket, at);
         let socket = socket.into();
-        let has_switch = at.is_ipv4() && !kernel::lets_routers_fragment(&socket);
-        let fragmentation = has_switch.then(FragmentationSwitch::new);
+        let is_default = at.is_ipv4() && !kernel::lets_routers_fragment(&socket);
         let io = UdpSocket::from_std(socket)?;
+        // If the mode can be read but not set, each send that needs a change would fail.
+        let has_switch =
+            is_default && kernel::set_fragmentation(&io, Fragmentation::Allowed).is_ok();
+        let fragmentation = has_switch.then(FragmentationSwitch::new);
         let max_segments = if settings.offload { state.max_gso_segments() } else { 1 };
         Ok(Self {
             local: io.local_addr()?,

@@ -17,9 +17,10 @@ use nix::{
     },
 };
 use quinn_udp::UdpSocketState;
+use rumormill_transport_api::request_option;
 use rustix::net::sockopt::{
-    Ipv4PathMtuDiscovery, ip_mtu, ip_mtu_discover, ipv6_mtu, ipv6_mtu_discover,
-    set_ip_mtu_discover, set_ipv6_mtu_discover,
+    Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery, ip_mtu, ip_mtu_discover, ipv6_mtu,
+    ipv6_mtu_discover, set_ip_mtu_discover, set_ipv6_mtu_discover,
 };
 
 use tokio::{io::Interest, task::yield_now};
@@ -64,19 +65,21 @@ pub(crate) fn interfaces() -> Vec<(IpAddr, IpAddr)> {
 }
 
 /// Returns the state for sending and receiving. Creating it disables the fragmentation of long datagrams,
-/// which is restored.
+/// which is restored. An emulator or a sandbox may lack each of these options, and the socket works without them.
 pub(crate) fn set_up(socket: &socket2::Socket, at: SocketAddr) -> io::Result<UdpSocketState> {
-    let v4 = ip_mtu_discover(socket)?;
-    let v6 = at.is_ipv6().then(|| ipv6_mtu_discover(socket)).transpose()?;
-    let result = UdpSocketState::new(socket.into())?;
+    let v4 = ip_mtu_discover(socket).unwrap_or(Ipv4PathMtuDiscovery::WANT);
+    let v6 = at.is_ipv6().then(|| ipv6_mtu_discover(socket).unwrap_or(Ipv6PathMtuDiscovery::WANT));
+    let state = UdpSocketState::new(socket.into())?;
     // It also asks for the time at which each packet arrives, which nothing here reads.
-    setsockopt(socket, sockopt::ReceiveTimestampns, &false)?;
-    set_ip_mtu_discover(socket, v4)?;
+    let timestamps = setsockopt(socket, sockopt::ReceiveTimestampns, &false);
+    request_option("SO_TIMESTAMPNS", timestamps.map_err(Into::into));
+    request_option("IP_MTU_DISCOVER", set_ip_mtu_discover(socket, v4).map_err(Into::into));
     if let Some(v6) = v6 {
-        set_ipv6_mtu_discover(socket, v6)?;
-        setsockopt(socket, sockopt::Ipv6DontFrag, &false)?;
+        request_option("IPV6_MTU_DISCOVER", set_ipv6_mtu_discover(socket, v6).map_err(Into::into));
+        let dont_fragment = setsockopt(socket, sockopt::Ipv6DontFrag, &false);
+        request_option("IPV6_DONTFRAG", dont_fragment.map_err(Into::into));
     }
-    Ok(result)
+    Ok(state)
 }
 
 /// Disables GRO, so that each datagram is received by itself.
