@@ -34,7 +34,7 @@ use std::{
 use bytes::Bytes;
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Listener, NodeId, Timeouts, Transport};
+use rumormill_transport_api::{Addr, Delivery, IpProtocol, Listener, NodeId, Timeouts, Transport};
 use tokio::{
     sync::{Semaphore, broadcast, mpsc},
     time::Instant,
@@ -312,6 +312,23 @@ impl Endpoint {
         let node = established.peer.node();
         self.run_connected(addr, established)?.wait().await;
         Ok(node)
+    }
+
+    /// Returns a clause that says what to check after dials of these addresses have timed out.
+    #[doc(hidden)] // For the logs of gossip and of joins.
+    pub fn timeout_advice<'a>(&self, addrs: impl IntoIterator<Item = &'a Addr>) -> &'static str {
+        // Streams over UDP are those of QUIC, whose handshake has only full packets.
+        let is_quic = |addr: &Addr| {
+            self.inner.registry.transport(addr.scheme()).is_ok_and(|transport| {
+                let protocol = transport.describe_addr(addr).ok().and_then(|it| it.ip_protocol());
+                protocol == Some(IpProtocol::Udp) && transport.caps().delivery == Delivery::Stream
+            })
+        };
+        if addrs.into_iter().any(is_quic) {
+            "; check that UDP passes, that the MTU of the path is at least 1280, and that endpoint.timeouts.dial is long enough"
+        } else {
+            "; if dials take longer, raise endpoint.timeouts.dial"
+        }
     }
 
     /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.

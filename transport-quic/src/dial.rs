@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
+use rumormill_quic_socket::too_narrow;
 use rumormill_transport_api::{
     Addr, AddrUse, Batch, Error, HostPort, Idempotent, PathFault, Result, Target, Writer,
     interface_error, race::race,
@@ -116,6 +117,9 @@ async fn connect(
         // which would take the few errors that the peer's machine sends.
         source = closed_port::refusal(remote), if context.socket.is_some() => {
             return Err(Error::no_listener(&target.addr, source));
+        }
+        source = too_narrow(remote) => {
+            return Err(Error::Unreachable { addr: target.addr.clone(), source });
         }
     };
     match outcome {

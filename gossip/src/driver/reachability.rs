@@ -222,7 +222,7 @@ impl Driver {
             _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
         };
         if loss == Loss::All && verdict.has_timed_out {
-            why += "; if dials take longer, raise endpoint.timeouts.dial";
+            why += self.endpoint.timeout_advice(failures.iter().map(|(addr, _)| addr));
         }
         match (change, loss) {
             (Change::Lost, Loss::All) => warn!(

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use rumormill_endpoint::Error;
 use rumormill_transport_api::{
     Addr, HostPort, IpProtocol, NameLookup, NodeId, Reader, Target, Transport, Writer,
 };
@@ -43,6 +44,9 @@ impl JoinLoop {
                     gossip.join_connected(node).await.map_err(Reason::Join)
                 }
                 Err(error) if has_tcp && is_unanswered(&error) => Err(Reason::OnlyTcp(error)),
+                Err(error @ Error::Timeout { .. }) => {
+                    Err(Reason::Timeout { error, advice: endpoint.timeout_advice([&addr]) })
+                }
                 Err(error) => Err(Reason::Join(error.into())),
             };
             (addr, joined)

@@ -16,6 +16,8 @@ pub(super) enum Reason {
     Lookup(Box<str>),
     /// A dial over UDP was not answered, just after the same port had accepted a TCP connection.
     OnlyTcp(Error),
+    /// The dial has timed out. `advice` is a clause that says what to check.
+    Timeout { error: Error, advice: &'static str },
 }
 
 impl Reason {
@@ -27,7 +29,9 @@ impl Reason {
             {
                 without_address(addr, error) + &hint(addr, error)
             }
-            Self::Join(JoinError::Endpoint(error)) => without_address(addr, error),
+            Self::Join(JoinError::Endpoint(error)) | Self::Timeout { error, .. } => {
+                without_address(addr, error)
+            }
             Self::Join(error) => with_causes(error),
             Self::Leaving => "the node there has left the cluster".into(),
             Self::Lookup(problem) => problem.to_string(),
@@ -42,19 +46,17 @@ impl Reason {
     /// Returns what was observed and what to check, for a report on request.
     pub(super) fn explained(&self, addr: &Addr) -> String {
         match self {
-            Self::Join(JoinError::Endpoint(error)) => {
-                without_address(addr, error) + self.setting() + &hint(addr, error)
+            Self::Join(JoinError::Endpoint(error)) | Self::Timeout { error, .. } => {
+                without_address(addr, error) + self.advice() + &hint(addr, error)
             }
             _ => self.observed(addr),
         }
     }
 
-    /// Returns a clause that names the setting which has ended the dial, or nothing.
-    pub(super) fn setting(&self) -> &'static str {
+    /// Returns a clause that says what to check after a timeout, or nothing.
+    pub(super) fn advice(&self) -> &'static str {
         match self {
-            Self::Join(JoinError::Endpoint(Error::Timeout { .. })) => {
-                "; if dials take longer, raise endpoint.timeouts.dial"
-            }
+            Self::Timeout { advice, .. } => advice,
             _ => "",
         }
     }
@@ -78,6 +80,7 @@ impl Reason {
                 _ => self.observed(addr),
             },
             Self::OnlyTcp(_) => "only tcp".into(),
+            Self::Timeout { .. } => "timeout".into(),
             _ => self.observed(addr),
         }
     }
@@ -95,7 +98,7 @@ impl Reason {
 
     /// Whether the dial got no reply from a node.
     pub(super) fn is_unanswered(&self) -> bool {
-        matches!(self, Self::Join(JoinError::Endpoint(error)) | Self::OnlyTcp(error) if is_unanswered(error))
+        matches!(self, Self::Join(JoinError::Endpoint(error)) | Self::OnlyTcp(error) | Self::Timeout { error, .. } if is_unanswered(error))
     }
 }
 

@@ -196,7 +196,7 @@ impl JoinStatus {
             };
             let is_warning = is_warning || matches!(reason, Reason::OnlyTcp(_));
             let kind = reason.kind(&addr);
-            let reason = reason.observed(&addr) + reason.setting();
+            let reason = reason.observed(&addr) + reason.advice();
             match limiter.admit((addr.clone(), kind, is_warning), Instant::now()) {
                 Some(unlogged) if is_warning => warn!(%addr, reason, "cannot join{unlogged}"),
                 Some(unlogged) => info!(%addr, reason, "cannot join{unlogged}"),

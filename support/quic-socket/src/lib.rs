@@ -4,10 +4,13 @@
 //! - [`transport_config`] sets the loss detection and the [`CongestionControl`] of a connection.
 
 mod congestion;
+mod narrow_path;
 mod sockets;
 mod udp_socket;
 
 pub use congestion::{CONGESTION, CongestionControl, congestion_control, transport_config};
+#[doc(hidden)]
+pub use narrow_path::too_narrow;
 pub use sockets::{DialSockets, KernelBuffers, bind};
 #[doc(hidden)]
 pub use udp_socket::UdpSocket;

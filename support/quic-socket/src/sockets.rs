@@ -80,7 +80,7 @@ impl<S> Default for DialSockets<S> {
     }
 }
 
-fn any_port_towards(remote: SocketAddr) -> SocketAddr {
+pub(crate) fn any_port_towards(remote: SocketAddr) -> SocketAddr {
     match remote {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),

@@ -21,6 +21,8 @@ use quinn::{
 use rumormill_primitives::{LogLimiter, sync::Mutex};
 use tokio::{io::Interest, time::Instant};
 
+use crate::narrow_path::{MIN_PACKET_LEN, min_mtu};
+
 /// A UDP socket for a QUIC endpoint, to which a packet that the system does not send is only a lost one.
 #[doc(hidden)]
 pub struct UdpSocket {
@@ -64,20 +66,25 @@ impl UdpSocket {
             Ok(()) => (),
             // The rest is lost. If quinn tried again, it would repeat the first packets, too.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
-            Err(error) => self.report(together.destination, &error),
+            Err(error) => self.report(together.destination, len, &error),
         }
     }
 
-    /// Logs that the system has not sent packets to `to`. QUIC sends their content again.
-    fn report(&self, to: SocketAddr, error: &io::Error) {
+    /// Logs that the system has not sent packets of `len` bytes to `to`. QUIC sends their content again.
+    fn report(&self, to: SocketAddr, len: usize, error: &io::Error) {
+        let is_too_long = error.raw_os_error() == Some(EMSGSIZE);
         // The discovery of the path MTU tries packets that are too long.
-        if error.raw_os_error() == Some(EMSGSIZE) {
+        if is_too_long && len > MIN_PACKET_LEN {
             return;
         }
         let mut failures = self.failures.lock();
         let admitted = failures.admit(error.raw_os_error(), Instant::now());
         drop(failures);
         match admitted {
+            Some(unlogged) if is_too_long => {
+                let needed = min_mtu(to);
+                tracing::warn!(%to, needed, "the MTU of the link is too small for QUIC; raise it, or use another transport{unlogged}");
+            }
             Some(unlogged) => {
                 tracing::warn!(%to, %error, "the system does not send packets of QUIC{unlogged}");
             }
@@ -98,7 +105,9 @@ impl AsyncUdpSocket for UdpSocket {
             (Ok(()), _) => (),
             (Err(error), _) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
             (Err(error), Some(len)) => self.send_singly(transmit, len, &error),
-            (Err(error), None) => self.report(transmit.destination, &error),
+            (Err(error), None) => {
+                self.report(transmit.destination, transmit.contents.len(), &error)
+            }
         }
         Ok(())
     }
