@@ -5,7 +5,7 @@
 
 use crate::{
     AddrInfo, AnyConn, AnyTransport, Error, Expect, HostPort, PeerIdentity, Result, Target,
-    Transport, canonical,
+    Transport, canonical, unspecified_to_loopback,
 };
 
 /// A dial of a client, which refuses an encrypted conn to a server that it cannot verify.
@@ -99,7 +99,8 @@ fn remote_host(target: &Target, info: &AddrInfo) -> Option<String> {
     }
     let is_remote = |host: &&HostPort| match host {
         HostPort::Name { host, .. } => !is_localhost(host),
-        HostPort::Socket(socket) => !canonical(*socket).ip().is_loopback(),
+        // A listener prints `0.0.0.0`, and a dial of that goes to the loopback.
+        HostPort::Socket(socket) => !unspecified_to_loopback(canonical(*socket)).ip().is_loopback(),
     };
     info.hosts().iter().find(is_remote).map(HostPort::certificate_name)
 }

@@ -73,6 +73,21 @@ fn a_client_needs_the_id_of_a_broker_beyond_the_loopback() {
 }
 
 #[test]
+fn each_address_that_a_broker_prints_works_on_its_machine() {
+    in_namespaces("ip link set lo up\nip addr add 10.0.0.1/32 dev lo\nip -6 route get ::1", || {
+        for host in ["0.0.0.0", "[::]", "10.0.0.1"] {
+            for scheme in ["tcp", "tls", "quic", "ws", "wss", "wt"] {
+                let folder = Folder::new();
+                let listen = format!("{scheme}://{host}:0");
+                let (_broker, addr) =
+                    folder.broker(&["--listen", &listen, "--topic", "orders", "--open"]);
+                assert_published(&addr, &[]);
+            }
+        }
+    });
+}
+
+#[test]
 fn a_hash_or_an_authority_verifies_a_broker() {
     in_namespaces(SET_UP, || {
         let folder = Folder::new();
