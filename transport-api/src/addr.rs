@@ -10,7 +10,10 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
-use crate::{AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_password};
+use crate::{
+    AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_password,
+    passwords::has_split_password,
+};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///
@@ -25,7 +28,8 @@ use crate::{AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_password};
 ///   percent-encoded (`unix:///run/a%3Fb.sock`). [`rest`](Self::rest) returns it decoded, and
 ///   `Display` encodes it again. Only the `%` before the network interface of an IPv6 address may
 ///   stay as other programs print it: `tcp://[fe80::1%eth0]:7946`.
-/// - options: `key=value` joined by `&`, each key once. Values are percent-encoded in the same way.
+/// - options: `key=value` joined by `&`, each key once. Values are percent-encoded in the same way, and so is an `@`
+///   that would look like the end of a password, as in `own://user:a?b=c%40host`.
 /// - The whole address is at most [`Addr::MAX_LEN`] bytes of UTF-8 without control characters,
 ///   encoded or not, because peers send addresses and they end up in logs.
 ///
@@ -357,6 +361,10 @@ impl FromStr for Addr {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
+        if has_split_password(text) {
+            let problem = "has a password with a character to percent-encode, or an '@' in an option; write '?' as %3F, '&' as %26 and '@' as %40";
+            return Err(Error::address(text, problem));
+        }
         Self::parse(text).map_err(|problem| {
             // A problem quotes parts of the text, which may be parts of a password.
             let problem = match hide_password(text) {
@@ -372,13 +380,18 @@ impl FromStr for Addr {
 
 impl fmt::Display for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.scheme, encode(&self.rest))?;
-        let mut separator = '?';
-        for (key, value) in self.options().iter() {
-            write!(f, "{separator}{key}={}", utf8_percent_encode(value, RESERVED))?;
-            separator = '&';
+        if self.options().is_empty() {
+            return write!(f, "{}://{}", self.scheme, encode(&self.rest));
         }
-        Ok(())
+        let pair = |(key, value)| format!("{key}={}", utf8_percent_encode(value, RESERVED));
+        let options = self.options().iter().map(pair).collect::<Vec<_>>().join("&");
+        let base = format!("{}://{}", self.scheme, encode(&self.rest));
+        let text = format!("{base}?{options}");
+        // The parser would take the `@` for the end of a password, and refuse the address.
+        if has_split_password(&text) {
+            return write!(f, "{base}?{}", options.replace('@', "%40"));
+        }
+        f.write_str(&text)
     }
 }
 

@@ -115,8 +115,12 @@ impl Options {
     /// keys.
     pub fn check(&self, specs: &[OptionSpec]) -> Result<()> {
         let known = |key: &str| specs.iter().any(|spec| self.spelling(spec.name) == key);
-        match self.0.keys().find(|key| !known(key)) {
-            Some(key) => Err(unknown_key(key, specs)),
+        match self.iter().find(|(key, _)| !known(key)) {
+            // It may be the end of a password, as in `ws://bob:12?ab=cd@host`.
+            Some((_, value)) if value.contains('@') && !value.contains("://") => {
+                Err(unknown_key("(hidden)", specs))
+            }
+            Some((key, _)) => Err(unknown_key(key, specs)),
             None => Ok(()),
         }
     }

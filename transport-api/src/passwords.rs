@@ -3,7 +3,7 @@
 //! A text with a password is often one that could not be parsed, since the password has a character that needs
 //! encoding. So this follows no grammar, and hides too much rather than too little.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, net::Ipv4Addr, ops::Range};
 
 /// Returns one value with `(hidden)` in place of each password, as in `http://bob:(hidden)@proxy:3128`. The URL may
 /// be an option of another one, and may be percent-encoded.
@@ -48,6 +48,46 @@ pub fn hide_passwords(text: &str) -> Cow<'_, str> {
     text.split_inclusive(ends_word).map(hide_password).collect::<String>().into()
 }
 
+/// Whether a password in an address has a `?` or `&` at which the parser would split it. No later error could tell
+/// that the host or the options that it quotes are parts of a password.
+pub(crate) fn has_split_password(addr: &str) -> bool {
+    let Some((_, tail)) = addr.split_once("://") else { return false };
+    let Some((rest, mut options)) = tail.split_once('?') else { return false };
+    // `hub:7422?name=edge@site` is an ordinary address, so a password that begins like a port needs the real one.
+    let (_, port) = rest.split('/').next().and_then(|it| it.split_once(':')).unwrap_or_default();
+    if host_of_login(rest, options)
+        .is_some_and(|host| has_port(host) || port.parse::<u16>().is_err())
+    {
+        return true;
+    }
+    while let Some((option, later)) = options.split_once('&') {
+        let value = option.split_once('=').map_or(option, |(_, value)| value);
+        let is_split = match value.rsplit_once("://") {
+            Some((_, login)) => host_of_login(login, later).is_some(),
+            // Without a scheme, only a port shows that the value is an address.
+            None => host_of_login(value, later).is_some_and(has_port),
+        };
+        if is_split {
+            return true;
+        }
+        options = later;
+    }
+    false
+}
+
+/// Returns the host behind the password, if `begin` can be a user with the beginning of one that ends in `later`.
+fn host_of_login<'a>(begin: &str, later: &'a str) -> Option<&'a str> {
+    let (user, password) = begin.split_once(':')?;
+    let is_drive = user.len() == 1 && password.starts_with(['/', '\\']);
+    let is_complete = begin.rsplit_once('@').is_some_and(|(_, host)| has_port(host));
+    if is_drive || is_complete || user.contains(['/', '[']) || is_surely_host(user) {
+        return None;
+    }
+    // An `@` behind a further scheme belongs to that URL.
+    let (_, after) = later.split("://").next()?.rsplit_once('@')?;
+    after.split(['/', '?', '&']).next()
+}
+
 fn may_have_password(text: &str) -> bool {
     AT_SIGNS.iter().any(|sign| text.contains(sign))
 }
@@ -79,9 +119,27 @@ fn end_of_host(before: &str, after: &str) -> Option<usize> {
     if before.starts_with('[') {
         return end.or(Some(before.len()));
     }
-    let (_, port) = before[..end?].split_once(':')?;
-    // A password may begin like a port, but then the real port follows.
-    end.filter(|_| port.parse::<u16>().is_ok() && !has_port(after))
+    let (host_port, rest) = before.split_at(end?);
+    let (host, port) = host_port.split_once(':')?;
+    // A password may begin like a port, so the rest has to show that this is none.
+    let is_no_password = match rest.split_at_checked(1) {
+        Some(("/", path)) => path.is_empty() || is_surely_host(host),
+        Some(("?", options)) => {
+            let has_file_or_login = options
+                .split_once('=')
+                .is_some_and(|(_, it)| it.starts_with('/') || it.contains(':'));
+            has_file_or_login
+                || is_surely_host(host)
+                || (host.contains('.') && options.contains('='))
+        }
+        _ => true,
+    };
+    end.filter(|_| port.parse::<u16>().is_ok() && !has_port(after) && is_no_password)
+}
+
+/// Whether no user would have this name.
+fn is_surely_host(name: &str) -> bool {
+    name == "localhost" || name.parse::<Ipv4Addr>().is_ok()
 }
 
 /// Whether a user without a password is a token. For other schemes it is a name or a public key.
@@ -134,6 +192,64 @@ mod tests {
         }
         assert_eq!(hide_password("x://bob:a b\"/?#:c@host"), "x://bob:(hidden)@host");
         assert_eq!(hide_password("x://bob:12/ab@host:1"), "x://bob:(hidden)@host:1");
+    }
+
+    #[test]
+    fn a_password_that_begins_like_a_port_is_hidden() {
+        for password in ["12/hunter2", "12/a:hunter2", "12/hunter2/", "12?hunter2", "12?a=hunter2"]
+        {
+            for host in ["localhost", "hub.example", "hub:1"] {
+                let text = format!("nats://bob:{password}@{host}");
+                assert_eq!(hide_password(&text), format!("nats://bob:(hidden)@{host}"));
+            }
+        }
+    }
+
+    #[test]
+    fn an_address_is_refused_if_its_password_would_be_split() {
+        for pattern in [
+            "nats://bob:*@hub:7422",
+            "nats://bob:*@hub?a=b",
+            "ws://127.0.0.1:1?proxy=http://bob:*@proxy:3128",
+            "ws://a:1?b=c&proxy=http://bob:*@proxy&d=e",
+            "ws://127.0.0.1:1?proxy=bob:*@proxy:3128",
+        ] {
+            for password in
+                ["xk3?mq=9z&yw=7v", "xk3/?yw=7v&mq=9z", "xk3@7v?yw=&mq=9z", "?xk3=&mq=9z"]
+            {
+                let text = pattern.replace('*', password);
+                let error = format!("{:?}", text.parse::<Addr>().expect_err(&text));
+                for part in ["xk3", "mq", "9z", "yw", "7v"] {
+                    assert!(!error.contains(part), "{text}: {error}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_option_is_named_that_may_be_a_part_of_a_password() {
+        let nested = "ws://a:1?proxy=http://bob:12&mq=9z@proxy".parse::<Addr>().unwrap_err();
+        let addr: Addr = "ws://bob:12?mq=9z@host".parse().unwrap();
+        let shown = format!("{nested:?} {addr:?} {:?}", addr.options().check(&[]));
+        assert!(!shown.contains("mq") && !shown.contains("9z"), "{shown}");
+    }
+
+    #[test]
+    fn options_may_have_an_at_sign() {
+        for text in [
+            "stdio://ssh?args=bob@host:22",
+            "stdio://C:/bin/ssh.exe?args=bob@host",
+            "unix:///run/a:b?owner=bob@host",
+            "nats://hub:7422?name=edge@site",
+            "own://10.0.0.1:1?via=bob@jump:22",
+            "own://[::1]:1?via=bob@jump:22",
+            "own://a:1?a=b:c&name=bob@example.com",
+            "own://a:b?name=bob%40example.com",
+            "own://a?name=bob@example.com&a=http://b:c",
+        ] {
+            let addr: Addr = text.parse().expect(text);
+            assert_eq!(addr.to_string().parse::<Addr>().expect(text), addr);
+        }
     }
 
     #[test]

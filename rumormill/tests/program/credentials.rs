@@ -84,6 +84,33 @@ fn no_error_shows_a_password() {
 }
 
 #[test]
+fn no_error_shows_a_part_of_a_password_with_delimiters() {
+    // Without a network, since some of these are valid addresses.
+    rumormill_testkit::in_namespaces("ip link set lo up", || {
+        let mut addrs = vec!["nats://bob:12/Xk3vT8@localhost".to_owned()];
+        for password in ["Xk3vT8?mq7=9z9", "Xk3vT8&mq7=9z9", "12/Xk3vT8?mq7=9z9", "Xk3vT8/mq7"] {
+            addrs.push(format!("nats://bob:{password}@127.0.0.1:7422"));
+            addrs.push(format!("ws://bob:{password}@127.0.0.1:7422"));
+            addrs.push(format!("ws://127.0.0.1:1?proxy=http://bob:{password}@127.0.0.1:3128"));
+        }
+        for addr in addrs {
+            for args in [
+                &["broker", "--admin", "off", "--nats", "--uplink", &addr][..],
+                &["node", "--cluster", "c", "--open", "--admin", "off", "--listen", &addr],
+                &["ping", &addr],
+                &["pub", "events", "hello", "--broker", &addr],
+            ] {
+                let output = run(args);
+                assert_ne!(output.code, Some(0), "{args:?}");
+                for part in ["Xk3vT8", "mq7=", "/mq7", "'mq7", "=9z9"] {
+                    assert!(!format!("{output:?}").contains(part), "{args:?}: {output:?}");
+                }
+            }
+        }
+    });
+}
+
+#[test]
 fn no_status_shows_the_password_of_a_valid_configuration() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
