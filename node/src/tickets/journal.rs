@@ -44,8 +44,8 @@ pub(crate) enum Kind {
 #[derive(Debug, Default)]
 pub(crate) struct Invitations {
     pub(crate) made: Vec<Record>,
-    /// Whether there are no others. Version 0.3 has recorded none.
-    is_complete: bool,
+    /// Whether the journal has any record about invitations.
+    pub(crate) has_records: bool,
 }
 
 impl Journal {
@@ -65,12 +65,11 @@ impl Journal {
         let mut invitations = Invitations::default();
         for record in self.read()?.whole {
             match record.kind {
-                Kind::CancelledAll => {
-                    invitations = Invitations { made: Vec::new(), is_complete: true };
-                }
+                Kind::CancelledAll => invitations.made.clear(),
                 Kind::Invited => invitations.made.push(record),
-                Kind::Learned | Kind::Removed => (),
+                Kind::Learned | Kind::Removed => continue,
             }
+            invitations.has_records = true;
         }
         Ok(invitations)
     }
@@ -100,7 +99,7 @@ impl Journal {
 
 impl Invitations {
     pub(crate) fn allows(&self, invitation: NodeId) -> bool {
-        !self.is_complete || self.made.iter().any(|record| record.id == invitation)
+        self.made.iter().any(|record| record.id == invitation)
     }
 }
 
@@ -161,7 +160,7 @@ mod tests {
             let invitations = journal.invitations().unwrap();
             Vec::from_iter((0..=5).filter(|byte| invitations.allows(id(*byte))))
         };
-        assert_eq!(allowed(5), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(allowed(5), [1, 2, 3, 4, 5]);
         assert_eq!(allowed(4), [4, 5]);
         assert_eq!(journal.read().unwrap().whole[0], removed);
     }

@@ -29,6 +29,12 @@ impl StateDir {
         replace_file(&self.path().join(FILE), note.as_bytes())
     }
 
+    /// Whether the directory has the keys of an issuer as version 0.3 has written them: without a note.
+    pub(crate) fn is_issuer_of_0_3(&self) -> bool {
+        let has_keys = self.key_file().exists() && self.issuer_key_file().exists();
+        has_keys && self.key_origin() == KeyOrigin::Unknown
+    }
+
     pub(crate) fn key_origin(&self) -> KeyOrigin {
         let Ok(note) = fs::read(self.path().join(FILE)) else { return KeyOrigin::Unknown };
         match note.strip_prefix(file_hash(&self.key_file()).as_bytes()) {

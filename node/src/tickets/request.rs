@@ -28,8 +28,10 @@ pub(crate) struct Redeem {
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IssueRefusal {
-    /// An operator has cancelled the invitation.
-    #[error("the invitation was cancelled; run `rumormill invite` again")]
+    /// An operator has cancelled the invitation, or the issuer has no record of it, as after a restore.
+    #[error(
+        "the invitation was cancelled, or the issuer has no record of it; run `rumormill invite` again"
+    )]
     Cancelled = 6,
     /// The request cannot be read, or the caller has neither a valid ticket nor an invitation.
     #[error(

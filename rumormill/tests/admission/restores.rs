@@ -4,7 +4,10 @@ use std::fs;
 
 use rumormill::{NodeBuilder, tickets::IssueRefusal};
 
-use super::{Machines, WAIT, converged, issuers::copy_dir, lists, pause, removals::refuses};
+use super::{
+    HOUR, Machines, WAIT, converged, invitations::refusal, issuers::copy_dir, lists, pause,
+    removals::refuses,
+};
 
 impl Machines {
     fn back_up(&self) {
@@ -68,4 +71,27 @@ async fn a_backup_without_members_catches_up_by_an_address_or_by_a_file() {
     let [from, to] = ["b", "a"].map(|host| machines.dir(host).path().join("revocations"));
     fs::copy(from, to).unwrap();
     assert!(refuses(&machines.restart("a").await, &out));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_invitation_from_after_the_backup_works() {
+    for has_journal in [false, true] {
+        let machines = Machines::new();
+        let a = machines.init("a").await;
+        let earlier = has_journal.then(|| a.operator().invite(HOUR).unwrap());
+        machines.back_up();
+        let [used, cancelled] = [(); 2].map(|()| a.operator().invite(HOUR).unwrap());
+        machines.redeem("b", &used).await.unwrap();
+        a.operator().cancel_invitation(cancelled.id()).await.unwrap();
+        a.crash().await;
+        pause(1).await;
+
+        machines.restore();
+        let a = machines.restart("a").await;
+        for invitation in [used, cancelled] {
+            assert_eq!(refusal(machines.redeem("c", &invitation).await), IssueRefusal::Cancelled);
+        }
+        let open = earlier.unwrap_or_else(|| a.operator().invite(HOUR).unwrap());
+        machines.redeem("c", &open).await.unwrap();
+    }
 }

@@ -41,6 +41,14 @@ impl Admitter {
             replies = self.ask_all(endpoint, addrs, loaded.settings.endpoint.timeouts.dial).await;
             info!(replies, "asked members for the removals that this node has missed");
         }
+        if origin == KeyOrigin::Elsewhere
+            && self.on_disk(Self::open_invitations).await.is_ok_and(|open| !open.is_empty())
+        {
+            warn!(
+                "this issuer runs from a copy of its state directory, which has open invitations; if it \
+                 is a backup, they may have been used or cancelled since: run `rumormill cancel --all`"
+            );
+        }
         if replies == 0 && origin == KeyOrigin::Elsewhere {
             warn!(
                 "the state directory of this issuer was copied or moved, and no member has replied; if it \

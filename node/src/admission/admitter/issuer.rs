@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::{Admitter, Issuer, task::Context, warn_of_damage};
 use crate::tickets::{
-    Entry, IssueRefusal, Issued, IssuerKey, Redeem, StateError, TicketRequest, is_like_id,
+    Entry, IssueRefusal, Issued, IssuerKey, Redeem, StateDir, StateError, TicketRequest, is_like_id,
 };
 
 /// What an invitation gets.
@@ -210,7 +210,7 @@ impl Admitter {
                 return Ok(Offer::Again(used.ticket.clone()));
             }
             Some(_) => return Err(IssueRefusal::Used),
-            None if !issuer.journal.invitations().map_err(not_saved)?.allows(invitation) => {
+            None if !self.is_on_record(issuer, invitation).map_err(not_saved)? => {
                 return Err(IssueRefusal::Cancelled);
             }
             None if is_removed => return Err(IssueRefusal::Removed),
@@ -226,6 +226,19 @@ impl Admitter {
             return Err(IssueRefusal::Removed);
         }
         Ok(Offer::New(IssuerKey::ticket_for(node, &name, self.now() + policy.lifetime)))
+    }
+
+    /// Whether the journal has the invitation. One that it lacks may have been made after a backup that was
+    /// restored, and this node cannot know whether it was used or cancelled.
+    fn is_on_record(&self, issuer: Issuer<'_>, invitation: NodeId) -> Result<bool, StateError> {
+        let invitations = issuer.journal.invitations()?;
+        if !invitations.has_records
+            && self.state_dir.as_ref().is_some_and(StateDir::is_issuer_of_0_3)
+        {
+            // That version has kept no journal.
+            return Ok(true);
+        }
+        Ok(invitations.allows(invitation))
     }
 
     /// Notes an entry if its name is still the one that is offered, and returns whether it is.

@@ -180,6 +180,21 @@ fn an_issuer_is_restored_from_its_backup() {
 }
 
 #[test]
+fn a_restored_issuer_warns_of_the_open_invitations_in_its_backup() {
+    let first = Machine::new();
+    let node = first.start_first();
+    first.run("invite");
+    first.run("leave");
+    node.finish();
+    first.copy_dir("rumormill", "backup");
+    for (dir, warns) in [("rumormill", false), ("backup", true)] {
+        let node = first.start(&format!("node --state-dir {dir} --admin node.sock"));
+        first.run("leave --admin node.sock");
+        assert_eq!(node.finish().stderr.contains("rumormill cancel --all"), warns, "{dir}");
+    }
+}
+
+#[test]
 fn a_restored_issuer_warns_if_no_member_replies() {
     let first = Machine::new();
     first.run(&format!("init orders {LOCAL}"));
