@@ -76,6 +76,10 @@ impl ListeningServer {
         Ok(Some(Self { server, listeners }))
     }
 
+    pub(crate) fn hooks(&self) -> crate::admin::Hooks {
+        self.server.hooks()
+    }
+
     /// Serves a node or a broker, which `upgrade` returns until it has ended.
     pub(crate) fn serve<T: Into<Target>>(
         self,

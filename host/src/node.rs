@@ -152,6 +152,14 @@ struct Inner {
     service_health: service_health::ServiceHealth,
 }
 
+/// Whether the caller will receive reload requests from the hooks. The admin API has to know before it serves, since
+/// a client may already wait at its socket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reloads {
+    Expected,
+    Unknown,
+}
+
 /// # Start and leave
 impl Node {
     /// Returns a builder of a node in the cluster with this name. Nodes of clusters with different

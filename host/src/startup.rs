@@ -11,7 +11,7 @@ use rumormill_registry::Registry;
 use crate::admin_api::ListeningServer;
 use crate::{
     config::Loaded,
-    node::{Node, StartError},
+    node::{Node, Reloads, StartError},
 };
 
 impl Node {
@@ -24,7 +24,7 @@ impl Node {
         registry: Registry,
         loaded: &Loaded,
     ) -> Result<(Self, Inbox), StartError> {
-        Self::start_with_options(registry, loaded, StartOptions::default()).await
+        Self::start_with_options(registry, loaded, StartOptions::default(), Reloads::Expected).await
     }
 
     /// Boxed, so that the future is small, and is compiled here and not in each crate that awaits it.
@@ -32,6 +32,11 @@ impl Node {
         registry: Registry,
         loaded: &Loaded,
         options: StartOptions,
+        #[cfg_attr(
+            not(feature = "admin"),
+            expect(unused_variables, reason = "only the admin API reloads")
+        )]
+        reloads: Reloads,
     ) -> BoxFuture<'_, Result<(Self, Inbox), StartError>> {
         Box::pin(async move {
             #[cfg(not(feature = "admin"))]
@@ -41,12 +46,14 @@ impl Node {
             let (node, inbox) = Self::start_without_admin(registry, loaded, options).await?;
             #[cfg(feature = "admin")]
             if let Some(admin) = admin {
-                let weak = node.downgrade();
-                let server = admin.serve(move || weak.upgrade());
-                if let Some(file) = &loaded.file {
-                    server.hooks().set_config_file(file);
+                if reloads == Reloads::Expected {
+                    admin.hooks().expect_reloads();
                 }
-                node.admin().set(server);
+                if let Some(file) = &loaded.file {
+                    admin.hooks().set_config_file(file);
+                }
+                let weak = node.downgrade();
+                node.admin().set(admin.serve(move || weak.upgrade()));
             }
             Ok((node, inbox))
         })
@@ -57,6 +64,7 @@ impl Node {
 mod broker {
     use rumormill_registry::Registry;
 
+    use super::Reloads;
     use crate::{
         broker::server::{BrokerServer, StartError},
         config::broker::{Config, Loaded},
@@ -86,6 +94,27 @@ mod broker {
         /// # Cancel safety
         /// As for [`start`](Self::start).
         pub async fn start_with(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
+            Self::start_with_admin(registry, loaded, Reloads::Unknown).await
+        }
+
+        /// As [`start_with`](Self::start_with), for a caller that receives the reload requests.
+        ///
+        /// # Errors
+        /// As for [`start`](Self::start).
+        #[doc(hidden)] // For the program.
+        pub async fn start_loaded(registry: Registry, loaded: &Loaded) -> Result<Self, StartError> {
+            Self::start_with_admin(registry, loaded, Reloads::Expected).await
+        }
+
+        async fn start_with_admin(
+            registry: Registry,
+            loaded: &Loaded,
+            #[cfg_attr(
+                not(feature = "admin"),
+                expect(unused_variables, reason = "only the admin API reloads")
+            )]
+            reloads: Reloads,
+        ) -> Result<Self, StartError> {
             #[cfg(not(feature = "admin"))]
             crate::no_admin::refuse(&loaded.config.admin)?;
             #[cfg(feature = "admin")]
@@ -93,6 +122,9 @@ mod broker {
             let server = Self::start_without_admin(registry, loaded).await?;
             #[cfg(feature = "admin")]
             if let Some(admin) = admin {
+                if reloads == Reloads::Expected {
+                    admin.hooks().expect_reloads();
+                }
                 server.admin().set(admin.serve(server.upgrader()));
             }
             Ok(server)

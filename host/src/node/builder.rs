@@ -17,7 +17,7 @@ use rumormill_state::Readiness;
 
 use crate::{
     config::{Identity, Loaded, Preset, ProgramValues, Settings, Sources},
-    node::{Node, StartError},
+    node::{Node, Reloads, StartError},
     tickets::StateDir,
 };
 
@@ -297,7 +297,7 @@ impl NodeBuilder {
     pub async fn start_with_inbox(mut self) -> Result<(Node, Inbox), StartError> {
         let registry = self.registry.take().map_or_else(Registry::linked, Ok)?;
         let loaded = self.load_for(&registry)?;
-        Node::start_with_options(registry, &loaded, self.options).await
+        Node::start_with_options(registry, &loaded, self.options, Reloads::Unknown).await
     }
 
     /// Starts a [`Client`], which calls the members and is none itself. Returns once it has their list.

@@ -55,7 +55,7 @@ impl Service for BrokerServer {
 
     async fn start(loaded: &Loaded) -> Result<(Self, ()), StartFailure> {
         let registry = Registry::linked().map_err(|error| StartFailure::Other(error.into()))?;
-        let started = Self::start_with(registry, loaded).await;
+        let started = Self::start_loaded(registry, loaded).await;
         started.map(|server| (server, ())).map_err(|error| match error {
             #[cfg(feature = "admin")]
             rumormill_host::broker_server::StartError::Admin(ref cause) => {

@@ -23,6 +23,8 @@ pub struct Hooks(Arc<HooksInner>);
 struct HooksInner {
     config_file: OnceLock<String>,
     reloads: Mutex<Option<mpsc::Sender<Reload>>>,
+    /// Has the requests that come before the program calls [`Hooks::reloads`], if it is known to do so.
+    early_reloads: Mutex<Option<mpsc::Receiver<Reload>>>,
     messages: broadcast::Sender<MirroredMessage>,
     broadcasts: broadcast::Sender<MirroredBroadcast>,
     last_reload: Mutex<Option<ReloadRecord>>,
@@ -73,6 +75,7 @@ impl Hooks {
         Self(Arc::new(HooksInner {
             config_file: OnceLock::new(),
             reloads: Mutex::default(),
+            early_reloads: Mutex::default(),
             messages: broadcast::Sender::new(MIRROR_CAPACITY),
             broadcasts: broadcast::Sender::new(MIRROR_CAPACITY),
             last_reload: Mutex::default(),
@@ -83,9 +86,18 @@ impl Hooks {
     /// Receives the reload requests of clients from now on. Until this is called, and once the
     /// receiver is dropped, the admin API refuses them.
     pub fn reloads(&self) -> mpsc::Receiver<Reload> {
+        if let Some(receiver) = self.0.early_reloads.lock().take() {
+            return receiver;
+        }
         let (sender, receiver) = mpsc::channel(1);
         *self.0.reloads.lock() = Some(sender);
         receiver
+    }
+
+    /// Lets reload requests wait until the program calls [`reloads`](Self::reloads).
+    pub(crate) fn expect_reloads(&self) {
+        let receiver = self.reloads();
+        *self.0.early_reloads.lock() = Some(receiver);
     }
 
     /// Adds the first 64 KiB of a message to the node's events, which clients follow. Never waits.

@@ -107,6 +107,28 @@ fn the_reload_command_prints_the_result() {
 }
 
 #[test]
+fn a_reload_that_waits_on_an_activated_socket_succeeds() {
+    let activate = "/usr/bin/systemd-socket-activate";
+    if !std::path::Path::new(activate).exists() {
+        return rumormill_testkit::skip(format!("there is no {activate}"));
+    }
+    let node = ["node", "--cluster", "c", "--open"];
+    // The request races with the start.
+    for service in [&node[..], &["broker", "--topic", "t"]].repeat(10) {
+        let folder = folder();
+        let (runtime, socket) = (folder.path().to_str().unwrap(), folder.path().join("given.sock"));
+        let socket = socket.to_str().unwrap();
+        let mut activated = Command::new(activate);
+        activated.args(["-l", socket, env!("CARGO_BIN_EXE_rumormill")]).args(service);
+        let process = DaemonCommand::of(activated).args(&["--listen", "tcp://127.0.0.1:0"]).start();
+        process.wait_for_stderr(|line| line.starts_with("Listening on "));
+        fs::set_permissions(socket, Permissions::from_mode(0o600)).expect("a mode");
+        let (code, text) = run_in(runtime, &["reload", "--admin", socket]);
+        assert_eq!(code, Some(0), "{service:?}: {text}");
+    }
+}
+
+#[test]
 fn a_socket_opened_by_systemd_is_used_for_admin() {
     let activate = "/usr/bin/systemd-socket-activate";
     if !std::path::Path::new(activate).exists() {
