@@ -60,14 +60,9 @@ fn check_unit(unit: &str) {
     let version = tool(Command::new("systemd-analyze").arg("--version"));
     let Some((has_run, version)) = version else { return };
     assert!(has_run, "{version}");
-    let version = version.split_whitespace().nth(1).and_then(|it| it.parse::<u32>().ok());
     let folder = folder();
     let file = folder.path().join("checked.service");
-    let mut unit = unit.replace("/usr/local/bin/rumormill", env!("CARGO_BIN_EXE_rumormill"));
-    // Older versions do not know notify-reload, as a comment in the unit says.
-    if version.is_none_or(|version| version < 253) {
-        unit = unit.replace("\nType=notify-reload\n", "\nType=notify\n");
-    }
+    let unit = unit.replace("/usr/local/bin/rumormill", env!("CARGO_BIN_EXE_rumormill"));
     fs::write(&file, unit).expect("a file");
     let verified = tool(Command::new("systemd-analyze").arg("verify").arg(&file));
     let (is_valid, text) = verified.expect("it has just told its version");
@@ -92,7 +87,32 @@ fn the_unit_starts_a_valid_command() {
     assert_eq!(unit_values("RestartPreventExitStatus"), ["2"]);
     // Otherwise a node that has left with jobs in its broker would join again.
     assert_eq!(unit_values("SuccessExitStatus"), ["1"]);
-    assert_eq!(unit_values("Type"), ["notify-reload"]);
+    assert_eq!(unit_values("Type"), ["notify"]);
+}
+
+#[test]
+fn the_reload_of_a_unit_fails_if_the_configuration_is_refused() {
+    let node = "admission = 'open'\nlisten = ['tcp://127.0.0.1:0']\nnode.cluster = 'c'\n";
+    let broker = "server.listen = ['tcp://127.0.0.1:0']\ntopics = [{ name = 't' }]\n";
+    for (unit, valid) in [(UNIT, node), (BROKER, broker)] {
+        let folder = folder();
+        let dir = folder.path().display().to_string();
+        let command = |key| {
+            let line = values_in(unit, key)[0].replace("/etc/rumormill", &dir);
+            line.replace("/run/rumormill-broker", &dir).replace("/run/rumormill", &dir)
+        };
+        let [start, reload] = ["ExecStart", "ExecReload"].map(command);
+        let [start, reload] = [&start, &reload].map(|it| Vec::from_iter(it.split(' ').skip(1)));
+        let file = start.iter().find(|arg| arg.ends_with(".toml")).expect("a configuration");
+        fs::write(file, valid).unwrap();
+        let service = DaemonCommand::command(start[0]).args(&start[1..]).start();
+        service.wait_for_line("ready");
+        for (text, code) in [(format!("{valid}no_such_key = 1\n"), 1), (valid.into(), 0)] {
+            fs::write(file, text).unwrap();
+            let reloaded = run(&reload);
+            assert_eq!(reloaded.code, Some(code), "{reloaded:?}");
+        }
+    }
 }
 
 #[test]
