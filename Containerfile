@@ -3,7 +3,7 @@
 #   docker build -f Containerfile -t rumormill .     # or podman, or buildah
 #
 # `--build-context build=DIR` takes a program that is built already: deploy/image-files.sh fills DIR.
-FROM docker.io/library/rust:1-bookworm AS build
+FROM docker.io/library/rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --profile dist -p rumormill && deploy/image-files.sh target/dist/rumormill /

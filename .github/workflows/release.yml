@@ -27,12 +27,15 @@ jobs:
           - { name: macos-arm64, os: macos-latest }
           - { name: windows-amd64, os: windows-latest, suffix: .exe }
     env:
+      # The compiler that ci.yml tests.
+      RUSTUP_TOOLCHAIN: 1.100.1
       NAME: rumormill-${{ github.ref_name }}-${{ matrix.name }}
       PROGRAM: target/dist/rumormill${{ matrix.suffix }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update --profile minimal
       - run: cargo rustc --locked --profile dist -p rumormill --bin rumormill -- -C strip=symbols
       - name: Check the program
         run: |
@@ -42,7 +45,7 @@ jobs:
           mkdir "$NAME"
           cp "$PROGRAM" README.md LICENSE-APACHE LICENSE-MIT "$NAME"
           tar -czf "$NAME.tar.gz" "$NAME"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: ${{ env.NAME }}.tar.gz
@@ -52,7 +55,7 @@ jobs:
           deploy/image-files.sh "$PROGRAM" "${{ matrix.name }}"
           tar -cf "${{ matrix.name }}.tar" "${{ matrix.name }}"
       - if: matrix.container
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: files-${{ runner.arch }}
           path: ${{ matrix.name }}.tar
@@ -66,10 +69,10 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: files-*
           merge-multiple: true
@@ -93,10 +96,10 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: "{linux,macos,windows}-*"
           path: assets

@@ -24,3 +24,16 @@ fn no_locked_dependency_needs_a_newer_rust() {
         );
     }
 }
+
+#[test]
+fn releases_and_the_image_are_built_with_the_compiler_that_ci_tests() {
+    let ci = tree::text(".github/workflows/ci.yml");
+    let version = ci.lines().find_map(|line| line.trim().strip_prefix("RUSTUP_TOOLCHAIN: "));
+    let version = version.expect("the workflow names its compiler");
+    for (file, expected) in [
+        (".github/workflows/release.yml", format!("RUSTUP_TOOLCHAIN: {version}\n")),
+        ("Containerfile", format!("/rust:{version}-")),
+    ] {
+        assert!(tree::text(file).contains(&expected), "{file} lacks {expected}");
+    }
+}
