@@ -1,14 +1,17 @@
 //! Consensus with openraft among nodes: three elect a leader, and a fourth catches up from a snapshot.
 
 mod network;
+mod store;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use openraft::{Config, storage::Adaptor};
-use openraft_memstore::{ClientRequest, MemStore};
+use openraft::Config;
 use rumormill::{Admission, Node, Preset};
 
-use crate::network::{Network, Raft};
+use crate::{
+    network::{Network, Raft},
+    store::{Set, Store},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -26,10 +29,11 @@ async fn main() -> Result<(), Error> {
         node.wait_for_members(|members| members.len() == 3).await;
         let timers = Config { heartbeat_interval: 500, ..Config::default() };
         let config = Config { election_timeout_min: 3000, election_timeout_max: 6000, ..timers };
-        let store = MemStore::new_async().await;
-        let (log, machine) = Adaptor::new(store.clone());
+        let store = Store::default();
         let network = Network::new(node, ids.clone());
-        let raft = Raft::new(index, config.validate()?.into(), network, log, machine).await?;
+        let raft =
+            Raft::new(index, config.validate()?.into(), network, store.clone(), store.clone())
+                .await?;
         network::serve(node, &raft)?;
         replicas.push((raft, store));
     }
@@ -42,7 +46,7 @@ async fn main() -> Result<(), Error> {
     println!("a leader is elected");
 
     // With the log purged, only a snapshot can bring this write to the fourth node.
-    let write = ClientRequest { client: "answer".into(), serial: 1, status: "42".into() };
+    let write = Set { key: "answer".into(), value: "42".into() };
     let written = leader.client_write(write).await?.log_id;
     leader.trigger().snapshot().await?;
     leader.wait(TIMEOUT).metrics(|now| now.snapshot >= Some(written), "snapshot").await?;
@@ -52,7 +56,7 @@ async fn main() -> Result<(), Error> {
     leader.add_learner(3, (), false).await?;
     let (learner, store) = &replicas[3];
     learner.wait(TIMEOUT).metrics(|now| now.snapshot >= Some(written), "installation").await?;
-    println!("the snapshot is installed: {:?}", store.get_state_machine().await.client_status);
+    println!("the snapshot is installed: {:?}", store.values());
     Ok(())
 }
 

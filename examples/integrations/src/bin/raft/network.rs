@@ -1,24 +1,27 @@
 //! The network of openraft over a node: votes and entries are calls, and a snapshot is a stream.
 
-use std::{io::Cursor, sync::Arc};
+use std::sync::Arc;
 
 use openraft::{
-    AnyError, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotMeta, Vote,
-    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    RaftNetworkFactory, RaftNetworkV2,
+    errors::{RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest,
+        VoteResponse,
     },
 };
-use openraft_memstore::TypeConfig;
 use rumormill::{Call, Node, NodeId, Protocol, Stream, protocol::Protocols};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::Error;
+use crate::{
+    Error,
+    store::{LogId, Snapshot, Store, TypeConfig, Vote},
+};
 
-pub type Raft = openraft::Raft<TypeConfig>;
-type Reply<T> = Result<T, RPCError<u64, (), RaftError<u64>>>;
+pub type Raft = openraft::Raft<TypeConfig, Store>;
+type Reply<T> = Result<T, RPCError<TypeConfig>>;
 
 /// Finds the node of a replica, whose id in Raft is its index.
 pub struct Network(Protocols, Arc<[NodeId]>);
@@ -31,22 +34,35 @@ struct Append(AppendEntriesRequest<TypeConfig>);
 
 impl Call for Append {
     const NAME: &str = "raft/append/1";
-    type Reply = AppendEntriesResponse<u64>;
-    type Error = RaftError<u64>;
+    type Reply = Result<Option<LogId>, Rejection>;
+    type Error = RaftError<TypeConfig>;
+}
+
+/// An `AppendError` on the wire. openraft leaves that format to its network.
+#[derive(Serialize, Deserialize)]
+enum Rejection {
+    Conflict(LogId),
+    HigherVote(Vote),
 }
 
 #[derive(Serialize, Deserialize)]
-struct RequestVote(VoteRequest<u64>);
+struct RequestVote(VoteRequest<TypeConfig>);
 
 impl Call for RequestVote {
     const NAME: &str = "raft/vote/1";
-    type Reply = VoteResponse<u64>;
-    type Error = RaftError<u64>;
+    type Reply = VoteResponse<TypeConfig>;
+    type Error = RaftError<TypeConfig>;
 }
 
 /// Serves the requests of the other replicas.
 pub fn serve(node: &Node, raft: &Raft) -> Result<(), Error> {
-    let append = async |raft: Raft, _, Append(request)| raft.append_entries(request).await;
+    let append = async |raft: Raft, _, Append(request)| {
+        let appended = raft.append_entries(request).await?;
+        Ok(appended.map_err(|error| match error {
+            AppendError::Conflict { log_id, .. } => Rejection::Conflict(log_id),
+            AppendError::HigherVote(vote) => Rejection::HigherVote(vote),
+        }))
+    };
     let vote = async |raft: Raft, _, RequestVote(request)| raft.vote(request).await;
     node.serve(Protocol::calls(raft.clone(), append))?;
     node.serve(Protocol::calls(raft.clone(), vote))?;
@@ -69,36 +85,42 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-impl RaftNetwork<TypeConfig> for Replica {
+impl RaftNetworkV2<TypeConfig> for Replica {
+    type SnapshotData = Vec<u8>;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Reply<AppendEntriesResponse<u64>> {
+    ) -> Reply<AppendResult<TypeConfig>> {
         let reply = self.0.call(self.1, Append(request)).timeout(option.hard_ttl()).await;
-        Ok(reply.map_err(|error| Unreachable::new(&error))?)
+        let appended = reply.map_err(|error| Unreachable::new(&error))?;
+        Ok(appended.map_err(|rejection| match rejection {
+            Rejection::Conflict(log_id) => AppendError::Conflict { log_id, hint: None },
+            Rejection::HigherVote(vote) => AppendError::HigherVote(vote),
+        }))
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
+        request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Reply<VoteResponse<u64>> {
+    ) -> Reply<VoteResponse<TypeConfig>> {
         let reply = self.0.call(self.1, RequestVote(request)).timeout(option.hard_ttl()).await;
         Ok(reply.map_err(|error| Unreachable::new(&error))?)
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<TypeConfig>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = self.send_snapshot(vote, snapshot) => {
-                Ok(sent.map_err(|error| Unreachable::new(&AnyError::error(error)))?)
+                Ok(sent.map_err(Unreachable::from_string)?)
             }
         }
     }
@@ -107,12 +129,12 @@ impl RaftNetwork<TypeConfig> for Replica {
 impl Replica {
     async fn send_snapshot(
         &self,
-        vote: Vote<u64>,
-        Snapshot { meta, snapshot }: Snapshot<TypeConfig>,
-    ) -> Result<SnapshotResponse<u64>, Error> {
+        vote: Vote,
+        Snapshot { meta, snapshot }: Snapshot,
+    ) -> Result<SnapshotResponse<TypeConfig>, Error> {
         let (mut stream, mut reply) = (self.0.open(self.1, SNAPSHOT).await?, Vec::new());
         stream.write_all(&postcard::to_vec(&(vote, meta))?).await?;
-        stream.write_all(snapshot.get_ref()).await?;
+        stream.write_all(&snapshot).await?;
         stream.shutdown().await?;
         stream.take(MAX_REPLY).read_to_end(&mut reply).await?;
         Ok(postcard::from_bytes(&reply)?)
@@ -123,9 +145,8 @@ impl Replica {
 async fn receive_snapshot(raft: Raft, mut stream: Stream) -> Result<(), Error> {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).await?;
-    let ((vote, meta), data): ((Vote<u64>, SnapshotMeta<u64, ()>), _) =
-        postcard::take_from_bytes(&bytes)?;
-    let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(data.to_vec())) };
+    let ((vote, meta), data) = postcard::take_from_bytes(&bytes)?;
+    let snapshot = Snapshot { meta, snapshot: data.to_vec() };
     let reply = raft.install_full_snapshot(vote, snapshot).await?;
     stream.write_all(&postcard::to_vec(&reply)?).await?;
     Ok(stream.shutdown().await?)
