@@ -26,10 +26,14 @@ pub(crate) enum Error {
     #[error("writing to standard output failed")]
     Output { source: io::Error },
     /// Standard output is a file that other users can read. No credential was made.
-    #[cfg(all(feature = "node", unix))]
+    #[cfg(feature = "node")]
     #[error(
-        "other users could read the credential in the file of standard output; create the file \
-         after `umask 077`, since its mode cannot be changed"
+        "other users could read the credential in the file of standard output; create the file {}",
+        if cfg!(windows) {
+            "in a folder of your own, since its permissions cannot be changed"
+        } else {
+            "after `umask 077`, since its mode cannot be changed"
+        }
     )]
     PublicOutput { source: io::Error },
     /// A file was not read in time.

@@ -357,9 +357,17 @@ fn check_permissions(path: &Path) -> Result<(), String> {
     }
 }
 
-#[cfg(not(unix))]
-fn check_permissions(_: &Path) -> Result<(), String> {
-    Ok(())
+#[cfg(windows)]
+pub(super) fn check_permissions(path: &Path) -> Result<(), String> {
+    use rumormill_identity::windows_access::other_account;
+
+    match File::open(path).and_then(|file| other_account(&file)) {
+        Ok(None) => Ok(()),
+        Ok(Some(account)) => Err(format!(
+            "is open to {account}; run `icacls FILE /inheritance:r /grant:r %USERNAME%:F` on it, and remove other accounts"
+        )),
+        Err(error) => Err(format!("cannot be read: {error}")),
+    }
 }
 
 pub(super) const NEW_INVITATION: &str =

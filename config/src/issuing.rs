@@ -238,8 +238,14 @@ fn warn_if_public(path: &Path) {
     }
 }
 
-#[cfg(not(unix))]
-fn warn_if_public(_: &Path) {}
+#[cfg(windows)]
+fn warn_if_public(path: &Path) {
+    if path.is_file()
+        && let Err(problem) = crate::files::check_permissions(path)
+    {
+        warn!(?path, "the file of the cluster's secret {problem}");
+    }
+}
 
 const ISSUER_KEY: &str = "admission.issuer_key";
 const SECRET_FILE: &str = "admission.secret_file";

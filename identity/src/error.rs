@@ -43,6 +43,16 @@ pub enum Error {
         /// The error of the system.
         source: io::Error,
     },
+    /// On Windows, another account owns the file or can access it, so the key in it is no secret.
+    #[error(
+        "{path} is open to {account}; as its user, run `icacls {path} /inheritance:r /grant:r %USERNAME%:F` and remove other accounts, or make a new key if another user may have read it"
+    )]
+    OpenTo {
+        /// The path of the file.
+        path: PathBuf,
+        /// The name of that account.
+        account: Box<str>,
+    },
     /// The text is no key.
     #[error("the text {problem}")]
     Text {

@@ -23,15 +23,15 @@ use crate::{
 /// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
 #[doc(hidden)]
 pub fn read_secret_text(path: &Path) -> Result<Zeroizing<String>> {
-    let (file, metadata) = open(path)?;
-    private_file::check_owner(path, &metadata, Content::OwnSecret)?;
+    let file = open(path)?;
+    private_file::check_owner(path, &file, Content::OwnSecret)?;
     text(path, &secret_bytes(path, file)?, "is not in UTF-8; save it as plain text, in UTF-8")
 }
 
 /// Reads a file in PEM that contains a secret.
 pub(crate) fn read_secret(path: &Path, content: Content) -> Result<Zeroizing<String>> {
-    let (file, metadata) = open(path)?;
-    private_file::check_owner(path, &metadata, content)?;
+    let file = open(path)?;
+    private_file::check_owner(path, &file, content)?;
     Ok(trimmed_lines(&text(path, &secret_bytes(path, file)?, NO_PEM)?))
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn read_secret(path: &Path, content: Content) -> Result<Zeroizing<Str
 #[cfg(feature = "tls")]
 pub(crate) fn read_public(path: &Path) -> Result<Zeroizing<String>> {
     let mut bytes = Vec::new();
-    let read = open(path)?.0.take(MAX_BUNDLE_LEN as u64 + 1).read_to_end(&mut bytes);
+    let read = open(path)?.take(MAX_BUNDLE_LEN as u64 + 1).read_to_end(&mut bytes);
     if read.map_err(|source| io_error("reading", path, source))? > MAX_BUNDLE_LEN {
         return Err(malformed(path, "is longer than 16 MiB, and so no file of certificates"));
     }
@@ -64,19 +64,18 @@ pub(crate) fn malformed(path: &Path, problem: &'static str) -> Error {
     Error::Malformed { path: path.into(), problem }
 }
 
-fn io_error(doing: &'static str, path: &Path, source: io::Error) -> Error {
+pub(crate) fn io_error(doing: &'static str, path: &Path, source: io::Error) -> Error {
     Error::Io { doing, path: path.into(), source }
 }
 
 /// Opens a regular file. The kind is checked before opening, since opening a pipe would block, and
 /// again after it.
-fn open(path: &Path) -> Result<(File, Metadata)> {
+fn open(path: &Path) -> Result<File> {
     let reading = |source| io_error("reading", path, source);
     check_kind(path, &fs::metadata(path).map_err(reading)?)?;
     let file = File::open(path).map_err(reading)?;
-    let metadata = file.metadata().map_err(reading)?;
-    check_kind(path, &metadata)?;
-    Ok((file, metadata))
+    check_kind(path, &file.metadata().map_err(reading)?)?;
+    Ok(file)
 }
 
 fn check_kind(path: &Path, metadata: &Metadata) -> Result<()> {

@@ -36,6 +36,11 @@ mod error;
 mod file_watch;
 mod key_file;
 mod private_file;
+#[cfg(any(windows, test))]
+mod sddl;
+#[cfg(windows)]
+#[doc(hidden)]
+pub mod windows_access;
 
 mod certificate;
 mod expiry;

@@ -1,7 +1,4 @@
 //! Files that only their owner can read.
-//!
-//! On Windows, `icacls` restricts a new file to its owner. The functions of the system are
-//! `unsafe`, and the crates around them are not maintained.
 
 pub(crate) use system::{check_owner, create};
 
@@ -19,14 +16,14 @@ pub(crate) enum Content {
 #[cfg(unix)]
 mod system {
     use std::{
-        fs::{File, Metadata, OpenOptions},
+        fs::{File, OpenOptions},
         io,
         os::unix::fs::{MetadataExt, OpenOptionsExt},
         path::Path,
     };
 
     use super::Content;
-    use crate::{Error, Result};
+    use crate::{Error, Result, key_file::io_error};
 
     /// Creates a file, which has its permissions from the start.
     pub(crate) fn create(path: &Path) -> io::Result<File> {
@@ -34,7 +31,8 @@ mod system {
     }
 
     /// Refuses a file that other users can read, or that belongs to another user.
-    pub(crate) fn check_owner(path: &Path, metadata: &Metadata, content: Content) -> Result<()> {
+    pub(crate) fn check_owner(path: &Path, file: &File, content: Content) -> Result<()> {
+        let metadata = file.metadata().map_err(|source| io_error("reading", path, source))?;
         let user = rustix::process::geteuid().as_raw();
         check(path, metadata.uid(), metadata.mode() & 0o7777, user, content)
     }
@@ -79,90 +77,33 @@ mod system {
 #[cfg(windows)]
 mod system {
     use std::{
-        env,
-        fs::{self, File, Metadata, OpenOptions},
+        fs::{self, File, OpenOptions},
         io,
         os::windows::fs::OpenOptionsExt,
-        path::{self, Path, PathBuf},
-        process::{Command, Stdio},
+        path::Path,
     };
 
     use super::Content;
-    use crate::Result;
+    use crate::{Error, Result, key_file::io_error, windows_access};
 
-    /// Creates an empty file, restricts it to its owner, and only then opens it for the secret.
+    /// Creates an empty file, which no other process can open before it is restricted to its owner.
     pub(crate) fn create(path: &Path) -> io::Result<File> {
-        drop(File::create_new(path)?);
-        // Opening it for this process alone fails if another one has opened it before it was restricted.
-        let open = |()| OpenOptions::new().write(true).share_mode(0).open(path);
-        restrict_to_owner(path).and_then(open).inspect_err(|_| {
+        let file = OpenOptions::new().write(true).create_new(true).share_mode(0).open(path)?;
+        if let Err(error) = windows_access::restrict_to_owner(&file) {
+            drop(file);
             // The caller gets the first error.
             fs::remove_file(path).unwrap_or_default();
-        })
-    }
-
-    /// The permissions of a key that exists are not checked.
-    #[expect(clippy::unnecessary_wraps, reason = "other systems can refuse a file")]
-    pub(crate) fn check_owner(_: &Path, _: &Metadata, _: Content) -> Result<()> {
-        Ok(())
-    }
-
-    /// Removes all permissions that the file has from its folder. The owner and the user keep all.
-    ///
-    /// The functions of the system for this are `unsafe`, so its program does it.
-    fn restrict_to_owner(path: &Path) -> io::Result<()> {
-        let mut icacls = system_program("icacls.exe");
-        icacls.arg(path::absolute(path)?).args(["/inheritance:r", "/grant:r", OWNER_ALL]);
-        // A file from an elevated prompt belongs to the group of administrators, whose rights the user
-        // lacks in an ordinary prompt.
-        icacls.args(user_sid().map(|sid| format!("*{sid}:F")));
-        let status = icacls.stdout(Stdio::null()).status()?;
-        if status.success() {
-            Ok(())
-        } else {
-            Err(io::Error::other(
-                "it cannot be restricted to its owner by icacls; choose a folder on an NTFS volume",
-            ))
+            return Err(error);
         }
+        Ok(file)
     }
 
-    /// Returns the security identifier of the user of this process, if the system reports it.
-    fn user_sid() -> Option<String> {
-        let mut whoami = system_program("whoami.exe");
-        let output = whoami.args(["/user", "/fo", "csv", "/nh"]).output().ok()?;
-        super::parse_sid(&output.stdout).map(String::from)
-    }
-
-    fn system_program(name: &str) -> Command {
-        let root = env::var_os("SystemRoot").map_or_else(|| r"C:\Windows".into(), PathBuf::from);
-        let mut command = Command::new(root.join("System32").join(name));
-        // It needs no other variable, and one of them may hold a secret.
-        command.env_clear().env("SystemRoot", root);
-        command.stdin(Stdio::null()).stderr(Stdio::null());
-        command
-    }
-
-    /// All rights (F) for the owner of the file (S-1-3-4), in any language.
-    const OWNER_ALL: &str = "*S-1-3-4:F";
-}
-
-/// Reads the line `"NAME","SID"` of `whoami`. The name is in the code page of the console.
-#[cfg(any(windows, test))]
-fn parse_sid(line: &[u8]) -> Option<&str> {
-    let field = line.rsplit(|byte| *byte == b'"').nth(1)?;
-    str::from_utf8(field).ok().filter(|sid| sid.starts_with("S-1-"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_sid_is_found_behind_a_name_in_any_code_page() {
-        let line = b"\"pc\\j\x81rgen\",\"S-1-5-21-7-8-9-1001\"\r\n";
-        assert_eq!(parse_sid(line), Some("S-1-5-21-7-8-9-1001"));
-        for other in ["", "PC\\alice\r\n", "\"pc\\alice\"\r\n"] {
-            assert_eq!(parse_sid(other.as_bytes()), None);
+    /// Refuses a file that other users can access, or that belongs to another user.
+    pub(crate) fn check_owner(path: &Path, file: &File, _: Content) -> Result<()> {
+        match windows_access::other_account(file) {
+            Ok(None) => Ok(()),
+            Ok(Some(account)) => Err(Error::OpenTo { path: path.into(), account: account.into() }),
+            Err(source) => Err(io_error("reading the permissions of", path, source)),
         }
     }
 }

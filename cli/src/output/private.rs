@@ -26,8 +26,19 @@ pub(crate) fn restrict_to_owner() -> Result<()> {
     restrict().map_err(|source| crate::Error::PublicOutput { source })
 }
 
-/// On Windows, a file has the permissions of its folder.
-#[cfg(not(unix))]
+/// Does the same on Windows, where a new file has the permissions of its folder.
+#[cfg(windows)]
 pub(crate) fn restrict_to_owner() -> Result<()> {
-    Ok(())
+    use std::{fs::File, io, os::windows::io::AsHandle};
+
+    use rumormill_identity::windows_access;
+
+    let restrict = || -> io::Result<()> {
+        let file = File::from(io::stdout().as_handle().try_clone_to_owned()?);
+        if windows_access::other_account(&file)?.is_some() {
+            windows_access::restrict_to_owner(&file)?;
+        }
+        Ok(())
+    };
+    restrict().map_err(|source| crate::Error::PublicOutput { source })
 }

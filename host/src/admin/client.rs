@@ -143,6 +143,14 @@ pub enum ClientError {
         /// The id of that user.
         uid: u32,
     },
+    /// On Windows, the pipe belongs to another user, who could send any response. The request was not sent.
+    #[error("the pipe {place} belongs to {owner}, who is neither this user nor the system")]
+    StrangersPipe {
+        /// The address.
+        place: AdminAddr,
+        /// The name of that account.
+        owner: String,
+    },
     /// The token has characters that an HTTP header cannot carry.
     #[error("the token is none; its file has to hold letters, digits and signs")]
     Token,
@@ -349,8 +357,13 @@ impl Client {
                 let connected = socket::connect(path).await;
                 match connected.map_err(|source| self.not_connected(source))? {
                     (stream, None) => self.send(stream, request).await?,
+                    #[cfg(unix)]
                     (_, Some(uid)) => {
                         return Err(ClientError::Stranger { place: self.addr.clone(), uid });
+                    }
+                    #[cfg(windows)]
+                    (_, Some(owner)) => {
+                        return Err(ClientError::StrangersPipe { place: self.addr.clone(), owner });
                     }
                 }
             }

@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rumormill_identity::windows_access::other_owner;
 use rumormill_named_pipe::{PipeListener, PipeName, PipeStream};
 
 use super::conns::{AdminListener, Ingress};
@@ -25,8 +26,10 @@ pub(super) fn default_path(name: &str) -> PathBuf {
     PathBuf::from(format!(r"\\.\pipe\rumormill-{user}-{name}"))
 }
 
-/// Connects to the pipe at `path`. The user behind it is not known.
-pub(super) async fn connect(path: &Path) -> io::Result<(PipeStream, Option<u32>)> {
+/// Connects to the pipe at `path`. Returns its owner, too, if that is another user, who could send any response.
+pub(super) async fn connect(path: &Path) -> io::Result<(PipeStream, Option<String>)> {
     let name: PipeName = path.to_string_lossy().parse().map_err(io::Error::other)?;
-    Ok((rumormill_named_pipe::connect(&name).await?, None))
+    let stream = rumormill_named_pipe::connect(&name).await?;
+    let stranger = other_owner(&stream)?;
+    Ok((stream, stranger))
 }

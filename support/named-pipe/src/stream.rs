@@ -6,6 +6,7 @@
 use std::{
     future::poll_fn,
     io::{self, IoSlice},
+    os::windows::io::{AsRawHandle, RawHandle},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -59,6 +60,15 @@ impl PipeStream {
     /// Splits the stream into halves, which can be used in different tasks.
     pub fn into_split(self) -> (PipeReader, PipeWriter) {
         (self.reader, self.writer)
+    }
+}
+
+impl AsRawHandle for PipeStream {
+    fn as_raw_handle(&self) -> RawHandle {
+        match &*self.reader.pipe {
+            Pipe::Client(pipe) => pipe.as_raw_handle(),
+            Pipe::Server(pipe) => pipe.as_raw_handle(),
+        }
     }
 }
 
