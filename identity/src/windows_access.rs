@@ -1,15 +1,20 @@
 //! Reads and restricts who can access a file or a pipe on Windows.
 
-use std::{fs::File, io, os::windows::io::AsRawHandle};
+use std::{
+    fs::File,
+    io,
+    os::windows::io::{AsHandle, AsRawHandle},
+};
 
 use windows_permissions::{
     LocalBox, SecurityDescriptor,
     constants::{SeObjectType, SecurityInformation},
     utilities::current_process_sid,
     wrappers::{
-        ConvertSecurityDescriptorToStringSecurityDescriptor, GetSecurityInfo, SetNamedSecurityInfo,
+        ConvertSecurityDescriptorToStringSecurityDescriptor, GetSecurityInfo, SetSecurityInfo,
     },
 };
+use winx::file::{AccessMode, Flags, ShareMode, reopen_file};
 
 use crate::sddl;
 
@@ -37,7 +42,8 @@ pub fn other_owner(pipe: &impl AsRawHandle) -> io::Result<Option<String>> {
     let descriptor =
         GetSecurityInfo(pipe, SeObjectType::SE_KERNEL_OBJECT, SecurityInformation::Owner)?;
     let owner = owner_of(&descriptor)?;
-    Ok((!sddl::is_trusted(&owner, &user()?)).then(|| account_name(&owner)))
+    let is_trusted = sddl::is_trusted(&owner, &user()?) || owner == OWNER_UNDER_WINE;
+    Ok((!is_trusted).then(|| account_name(&owner)))
 }
 
 /// Replaces the permissions of `file` by all rights for its owner and this user. Does nothing to a pipe or a console.
@@ -51,10 +57,13 @@ pub fn restrict_to_owner(file: &File) -> io::Result<()> {
     // A file from an elevated prompt belongs to the administrators, whose rights the user lacks in an ordinary one.
     let descriptor: LocalBox<SecurityDescriptor> =
         format!("D:P(A;;FA;;;S-1-3-4)(A;;FA;;;{})", user()?).parse()?;
-    // By its path, since a handle for writing lacks the right to change permissions.
-    SetNamedSecurityInfo(
-        &winx::file::get_file_path(file)?,
-        SeObjectType::SE_FILE_OBJECT,
+    // A handle for writing lacks the right to change permissions.
+    let access = AccessMode::READ_CONTROL | AccessMode::WRITE_DAC;
+    let mut handle = reopen_file(file.as_handle(), access, ShareMode::all(), Flags::empty())?;
+    SetSecurityInfo(
+        &mut handle,
+        // For `SE_FILE_OBJECT`, wine adds the permissions of the folder again.
+        SeObjectType::SE_KERNEL_OBJECT,
         SecurityInformation::Dacl | SecurityInformation::ProtectedDacl,
         None,
         None,
@@ -98,3 +107,6 @@ fn account_name(account: &str) -> String {
     };
     look_up().map_or_else(|| account.into(), |(name, _)| name.to_string_lossy().into_owned())
 }
+
+/// The owner of each pipe under wine, which has one user. No installation of Windows has the machine id 0-0-0.
+const OWNER_UNDER_WINE: &str = "S-1-5-21-0-0-0-513";
