@@ -43,6 +43,8 @@ async fn main() -> Result<(), Error> {
     let elected =
         first.wait(TIMEOUT).metrics(|now| now.current_leader.is_some(), "election").await?;
     let leader = &replicas[usize::try_from(elected.current_leader.ok_or("no leader")?)?].0;
+    // A leader takes writes only once a quorum has acked it.
+    leader.wait(TIMEOUT).metrics(|now| now.last_quorum_acked.is_some(), "lease").await?;
     println!("a leader is elected");
 
     // With the log purged, only a snapshot can bring this write to the fourth node.
