@@ -46,6 +46,8 @@ pub(super) struct Facts {
     pub(super) rows: BTreeMap<String, (Option<SystemTime>, Vec<u64>)>,
     pub(super) fails_loads: bool,
     pub(super) fails_saves: bool,
+    /// Saves take effect, and then report an error.
+    pub(super) loses_replies: bool,
     pub(super) save_time: Duration,
     pub(super) loads: usize,
     /// How late each run of a key's timer was.
@@ -133,7 +135,7 @@ impl World {
             facts.rows.insert(key, (room.due, room.numbers.clone()));
             room.feed.send_replace(room.numbers.clone());
         }
-        Ok(())
+        if facts.loses_replies { Err("the reply is lost") } else { Ok(()) }
     }
 }
 

@@ -209,8 +209,10 @@ async fn a_failed_load_and_the_end_of_a_handler_reach_the_caller() {
 async fn a_handler_that_keeps_its_entry_is_dropped_with_the_remedy() {
     let (_cluster, _, _, client) = holder(false).await;
     let mut items = client.call_stream("k", Odd::KeepsEntry).await.unwrap();
+    let began = Instant::now();
     let error = items.next().await.unwrap().unwrap_err();
     assert!(error.to_string().contains("drop the entry"), "{error}");
+    assert!(began.elapsed() < 11 * SECOND);
     assert_eq!(client.call("k", Push(1)).await, Ok(1));
 }
 

@@ -102,8 +102,11 @@ async fn a_failed_save_of_a_call_or_of_a_removal_loses_no_timer() {
     rooms.call("changed", Push(1)).await.unwrap_err();
     rooms.call("removed", Ask::Remove).await.unwrap_err();
     world.facts().fails_saves = false;
+    world.facts().loses_replies = true;
+    rooms.call("new", Arm(20_000)).await.unwrap_err();
+    world.facts().loses_replies = false;
     wait(30 * SECOND).await;
-    assert_eq!((world.runs("changed"), world.runs("removed")), (1, 1));
+    assert_eq!(["changed", "removed", "new"].map(|key| world.runs(key)), [1; 3]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,6 +152,29 @@ async fn after_a_pause_each_timer_has_the_time_that_the_store_has() {
     cluster.resume("a");
     wait(120 * SECOND).await;
     assert_eq!(keys().find(|key| world.runs(key) != 1), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_pause_a_holder_finds_the_times_that_a_crashed_one_has_saved() {
+    let (mut cluster, world, rooms) = holder(true).await;
+    world.start(&mut cluster, "b").await;
+    cluster.start_with("witness", lan).await.unwrap();
+    cluster.converged().await;
+    for key in keys() {
+        rooms.call(key, Arm(3_600_000)).await.unwrap();
+    }
+    let held = rooms.stats().keys;
+    let client = cluster.node("b").shard_client(placement()).unwrap();
+    cluster.pause("a");
+    wait(30 * SECOND).await;
+    for key in keys() {
+        client.call(key, Arm(90_000)).await.unwrap();
+    }
+    cluster.crash("b").await;
+    cluster.resume("a");
+    wait(120 * SECOND).await;
+    assert!(held > 0);
+    assert_eq!(world.facts().fired.len(), held);
 }
 
 #[tokio::test(start_paused = true)]
