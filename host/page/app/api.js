@@ -68,9 +68,10 @@ export async function post(path) {
  * Reads the events of the node, from some before now, until the stream ends.
  * @param {(events: NodeEvent[]) => void} take gets the events that have come together
  * @param {AbortSignal} signal
+ * @param {string} [query]
  */
-export async function follow(take, signal) {
-  const response = await send("GET", `events?history=${HISTORY}`, signal);
+export async function follow(take, signal, query = `history=${HISTORY}&max_payload=${MAX_PAYLOAD}`) {
+  const response = await send("GET", `events?${query}`, signal);
   const body = (await checked(response)).body;
   if (body === null) return;
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
@@ -81,6 +82,28 @@ export async function follow(take, signal) {
     const events = lines.filter((line) => line !== "").map((line) => JSON.parse(line));
     if (0 < events.length) take(events);
   }
+}
+
+/**
+ * Reads an event again, with all that the node has kept of its payload. Returns null if it has dropped the event.
+ * @param {NodeEvent} wanted
+ * @returns {Promise<NodeEvent | null>}
+ */
+export function readAgain(wanted) {
+  const identity = (/** @type {NodeEvent} */ event) => JSON.stringify(event, ["event", "at_ms", "origin", "number", "from", "bytes"]);
+  const start = wanted.payload?.text?.slice(0, -1) ?? "";
+  const done = new AbortController();
+  return new Promise((resolve, reject) => {
+    const take = (/** @type {NodeEvent[]} */ events) => {
+      const found = events.find((event) => identity(event) === identity(wanted) && (event.payload?.text ?? start).startsWith(start));
+      // The history is in the order of time.
+      if (!found && !events.some((event) => event.event !== "node" && event.at_ms > wanted.at_ms)) return;
+      resolve(found ?? null);
+      done.abort();
+    };
+    const signal = AbortSignal.any([done.signal, AbortSignal.timeout(PAYLOAD_TIMEOUT)]);
+    follow(take, signal, `history=${WHOLE_HISTORY}`).then(() => resolve(null), reject);
+  });
 }
 
 /**
@@ -148,6 +171,11 @@ const TOKEN = `${location.pathname.slice(1)}token`;
 const MAX_TOKEN_LENGTH = 4096;
 // Events from before the page was opened.
 const HISTORY = 300;
+// More events than a node keeps.
+const WHOLE_HISTORY = 100_000;
+// The bytes of each payload in the stream. Whole payloads would hold up the events on a slow link.
+const MAX_PAYLOAD = 2048;
 const READ_TIMEOUT = 10_000;
+const PAYLOAD_TIMEOUT = 60_000;
 // Longer than a node waits for its program to reload.
 const CHANGE_TIMEOUT = 75_000;

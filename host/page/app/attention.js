@@ -25,6 +25,7 @@ import { fallbackProblems } from "./routes.js";
  * @property {Status | null} status
  * @property {Process | null} process
  * @property {Topic[]} topics
+ * @property {Map<string, number>} [settledRefusals]
  * @property {Alerts | Error | null} alerts
  */
 
@@ -45,7 +46,7 @@ export function problems(known) {
     ...missingViews(known),
     ...fallbackProblems(others(known.views[0]), names(known.views[0])),
     ...reloadProblems(known.process),
-    ...topicProblems(known.topics),
+    ...topicProblems(known),
     ...refusals(known.status),
   ];
   // The page knows names and reasons that metrics lack. Where it has none, the rule speaks for itself.
@@ -235,10 +236,10 @@ function reloadProblems(process) {
 }
 
 /**
- * @param {Topic[]} topics
+ * @param {Known} known
  * @returns {Problem[]}
  */
-function topicProblems(topics) {
+function topicProblems({ topics, settledRefusals }) {
   const blocked = topics.filter((topic) => topic.blocked).map((topic) => {
     const waiting = `${count(topic.queued.messages)} messages (${bytes(topic.queued.bytes)}) are queued`;
     return { level: /** @type {const} */ ("bad"), text: `Publishers of ${plain(topic.topic)} wait for room: ${waiting}.` };
@@ -252,7 +253,8 @@ function topicProblems(topics) {
     return { level: /** @type {const} */ ("warn"), text, advice: "Set dead_letter to keep such messages." };
   });
   // The counter never goes down, so it needs attention only until the backlog is gone.
-  const full = topics.filter((topic) => (topic.refused["full"] ?? 0) > 0 && topic.queued.messages > 0).map((topic) => {
+  const hasRefused = (/** @type {Topic} */ topic) => (topic.refused["full"] ?? 0) > (settledRefusals?.get(topic.topic) ?? 0);
+  const full = topics.filter((topic) => hasRefused(topic) && topic.queued.messages > 0).map((topic) => {
     const text = `${plain(topic.topic)} has refused ${count(topic.refused["full"] ?? 0)} messages because it was full, and has a backlog of ${count(topic.queued.messages)}.`;
     return { level: /** @type {const} */ ("warn"), text, advice: "Add consumers, or raise its buffer_size and buffer_bytes." };
   });

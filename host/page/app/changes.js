@@ -4,7 +4,7 @@ import { plain } from "./format.js";
 
 /** @import { Member, NodeEvent } from "./model.js" */
 
-/** @typedef {Pick<NodeEvent, "name" | "addresses" | "tags" | "readiness">} Profile what is known of a member */
+/** @typedef {Pick<NodeEvent, "name" | "addresses" | "tags" | "readiness"> & { isNew?: boolean }} Profile what is known of a member */
 
 /** The members as they were at each event of one stream. */
 export class Profiles {
@@ -34,11 +34,11 @@ export class Profiles {
     const member = at < this.#start ? undefined : this.#atStart.get(node);
     const listed = member && { name: member.name, addresses: member.addresses, tags: member.tags ?? {}, readiness: member.readiness ?? "ready" };
     const before = { ...listed, ...this.#known.get(node) };
-    if (formerTags !== undefined) Object.assign(before, { tags: formerTags, readiness: formerReadiness });
+    if (formerTags !== undefined) Object.assign(before, { tags: formerTags, readiness: formerReadiness, isNew: false });
     const after = { ...before };
-    if (event === "state") Object.assign(after, { tags: tags ?? {}, readiness: readiness ?? "ready" });
+    if (event === "state") Object.assign(after, { tags: tags ?? {}, readiness: readiness ?? "ready", isNew: false });
     // A node counts a new member as ready and without tags, and reports all else.
-    if (event === "joined") Object.assign(after, { tags: {}, readiness: "ready" });
+    if (event === "joined") Object.assign(after, { tags: {}, readiness: "ready", isNew: true });
     if (addresses) Object.assign(after, { name, addresses });
     this.#known.delete(node);
     this.#known.set(node, after);

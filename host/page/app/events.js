@@ -1,5 +1,6 @@
 // The list of the latest events.
 
+import { readAgain } from "./api.js";
 import { names } from "./attention.js";
 import { Profiles, recordChanges, tagChanges } from "./changes.js";
 import { bytes, clock, count, cut, oneLine, plain } from "./format.js";
@@ -131,7 +132,7 @@ export function describe(event, nameOf) {
 function describeState(name, event) {
   const { before, readiness = "ready" } = event;
   const tags = plain(tagsOf(event).join(", "));
-  const changes = before.tags === undefined ? [] : tagChanges(before.tags, event.tags ?? {});
+  const changes = before.tags === undefined || before.isNew ? [] : tagChanges(before.tags, event.tags ?? {});
   const is = `${name} is ${plain(readiness)}`;
   if (readiness !== (before.readiness ?? "ready")) {
     return changes.length === 0 ? { what: is, details: tags } : { what: `${is}, and has changed its tags`, details: changes.join(", ") };
@@ -144,18 +145,43 @@ function describeState(name, event) {
 /**
  * Returns the text of the cell for a payload, or null if the event has none.
  * @param {NodeEvent} event
- * @returns {{ text: string, whole?: () => string } | null}
+ * @returns {{ text: string, whole?: () => Promise<string> } | null}
  */
-function payloadCell({ payload, bytes: length = 0 }) {
-  if (payload === undefined) return null;
-  const text = payload.text ?? payload.base64 ?? "";
+function payloadCell(event) {
+  if (event.payload === undefined) return null;
+  const { text, size } = payloadOf(event);
+  const length = event.bytes ?? 0;
   if (text === "" && length > 0) return { text: `${bytes(length)}, which a token that can only read does not get` };
-  const whole = () => {
-    const received = payload.text === null ? atob(text).length : new TextEncoder().encode(text).length;
-    if (received >= length) return plain(text);
-    return `${plain(text)}…\n\nThese are the first ${bytes(received)} of ${bytes(length)}. The node keeps no more of a message, so "rumormill events" ends here, too.`;
-  };
-  return { text: plain(cut(text, MAX_PREVIEW_CHARACTERS)), whole };
+  return { text: plain(cut(text, MAX_PREVIEW_CHARACTERS)), whole: async () => (size >= length ? plain(text) : wholePayload(event)) };
+}
+
+/**
+ * Fetches a payload of which the page has only the start. If that is not all of it, says why.
+ * @param {NodeEvent} event
+ * @returns {Promise<string>}
+ */
+async function wholePayload(event) {
+  let reason = 'The node keeps no more of it, so "rumormill events" ends here, too.';
+  let whole = event;
+  try {
+    whole = (await readAgain(event)) ?? event;
+    if (whole === event) reason = "The node has dropped the rest to make room for later events.";
+  } catch {
+    reason = "The node has not sent the rest; try again.";
+  }
+  const { text, size } = payloadOf(whole);
+  const length = event.bytes ?? 0;
+  return size >= length ? plain(text) : `${plain(text)}…\n\nThese are the first ${bytes(size)} of ${bytes(length)}. ${reason}`;
+}
+
+/**
+ * Returns what an event has of its payload, and how many bytes that is.
+ * @param {NodeEvent} event
+ * @returns {{ text: string, size: number }}
+ */
+function payloadOf({ payload }) {
+  const text = payload?.text ?? payload?.base64 ?? "";
+  return { text, size: payload?.text === null ? atob(text).length : new TextEncoder().encode(text).length };
 }
 
 /**
@@ -166,7 +192,7 @@ export function isOfMembers(event) {
   return !["rumor", "broadcast", "message", "gap", "missed"].includes(event.event);
 }
 
-// Events of each of the two kinds. It also bounds the memory, since a payload has at most 256 KiB.
+// Events of each of the two kinds.
 const MAX_EVENTS = 100;
 // More than a cell shows. The rest of a payload is formatted only on demand.
 const MAX_PREVIEW_CHARACTERS = 500;

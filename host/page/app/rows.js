@@ -12,7 +12,7 @@ import { showHistory } from "./rates.js";
  * @property {string} text
  * @property {string} [look]
  * @property {string} [title] what the pointer reveals
- * @property {() => string} [whole] returns the text as that button shows it, if that differs
+ * @property {() => string | Promise<string>} [whole] returns the text as that button shows it, if that differs
  * @property {number[]} [history] the last rates, if the text is one
  * @property {string} [action] what a button in the cell does
  */
@@ -131,7 +131,7 @@ function startOf(text) {
  * Adds or removes the button that shows the whole text of a cell. It opens a dialog, in which the text
  * stays while the table changes.
  * @param {Element} element
- * @param {(() => string) | undefined} whole
+ * @param {Cell["whole"]} whole
  */
 function offerWhole(element, whole) {
   const known = element.lastElementChild instanceof HTMLButtonElement ? element.lastElementChild : null;
@@ -142,10 +142,14 @@ function offerWhole(element, whole) {
   const button = known ?? element.appendChild(document.createElement("button"));
   setAttribute(button, "type", "button");
   setText(button, "Show all");
-  button.onclick = () => {
+  button.onclick = async () => {
     const heading = element.parentElement?.firstElementChild;
     const column = element.getAttribute("data-column");
-    showWhole(element === heading ? `${column}` : `${heading?.firstElementChild?.textContent}: ${column}`, whole());
+    const title = element === heading ? `${column}` : `${heading?.firstElementChild?.textContent}: ${column}`;
+    const text = whole();
+    button.style.cursor = "progress";
+    showWhole(title, typeof text === "string" ? text : await text);
+    button.style.cursor = "";
   };
 }
 

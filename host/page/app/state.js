@@ -40,6 +40,11 @@ export class State {
    */
   alerts = null;
   hasBroker = false;
+  /**
+   * By topic, how many messages it had refused as full when it last had no backlog.
+   * @type {Map<string, number>}
+   */
+  settledRefusals = new Map();
 
   /** The members as nodes see them, first as this node does. */
   get views() {
@@ -110,6 +115,11 @@ export class State {
     const topics = /** @type {Topic[] | null} */ (await get("topics"));
     this.hasBroker = topics !== null;
     this.topics = topics ?? [];
+    this.settledRefusals = new Map(this.topics.map(({ topic, queued, refused: { full = 0 } }) => {
+      const settled = queued.messages === 0 ? full : (this.settledRefusals.get(topic) ?? 0);
+      // A restart resets the counter.
+      return [topic, settled <= full ? settled : 0];
+    }));
     this.conns = topics === null ? [] : /** @type {Conn[]} */ ((await get("conns")) ?? []);
   }
 }

@@ -26,10 +26,23 @@ test("a change is compared with the event before it, and with the members only a
     ["renamed has new addresses or a new name", "its name was member-2, added tcp://10.0.1.2:7946, removed tcp://10.0.0.2:7946"],
     ["member-2 is draining, and has changed its tags", "removed gpu"],
     ["member-1 has changed its tags", "zone=a → zone=b"],
-    ["member-1 has changed its tags", "added zone=a"],
+    ["member-1 has reported its tags and readiness", "zone=a; ready"],
     ["member-1 has joined", ""],
     ["member-0 has reported its tags and readiness", "role=web; ready"],
   ]);
+});
+
+test("the stream has only the starts of payloads, and the page says if the rest is gone", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  mock.history = [{ event: "rumor", at_ms: 1, origin: member(1).node, bytes: 9000, payload: { text: "a".repeat(2048), base64: null } }];
+  const page = await pageOf(t, mock);
+  const request = page.waitForRequest(/events\?/);
+  await page.reload();
+  assert.match((await request).url(), /max_payload=2048/);
+  await page.locator("#events").getByRole("button", { name: "Show all" }).waitFor();
+  mock.history = [{ event: "joined", at_ms: 2, node: member(1).node }];
+  await page.locator("#events").getByRole("button", { name: "Show all" }).click();
+  await page.locator("#whole-text", { hasText: "The node has dropped the rest" }).waitFor();
 });
 
 test("a flood of rumors displaces no event of a member, and a withheld payload says so", { skip: SKIP }, async (t) => {

@@ -76,6 +76,7 @@ test("the rumors of others appear at once, and can be read to their end", option
     const text = `${"café ".repeat(words)}the end`;
     await machine.ask("bob", ...command, text);
     await (await eventRow(page, what, "café")).getByRole("button", { name: "Show all" }).click();
+    await page.locator("#whole").waitFor();
     const shown = await page.locator("#whole-text").textContent();
     assert.ok(shown === text, `${what}: ${shown?.length} of ${text.length} characters`);
     await page.keyboard.press("Escape");
