@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::de;
+
 use crate::{
     Codec,
     flavors::{InputError, OutputError, is_unsupported},
@@ -16,6 +18,7 @@ pub struct CodecError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
+    Name,
     OmittedField,
     OtherCodec,
     TooDeep,
@@ -38,6 +41,17 @@ impl CodecError {
     #[doc(hidden)]
     pub fn is_of_omitted_field(&self) -> bool {
         self.kind == Kind::OmittedField
+    }
+
+    /// Whether a field is missing, or a field or a variant is unknown. No other form of a value mends that.
+    pub(crate) fn is_of_name(&self) -> bool {
+        self.kind == Kind::Name
+    }
+
+    /// Takes serde's own text for such an error.
+    #[cold]
+    fn of_name(error: de::value::Error) -> Self {
+        Self { kind: Kind::Name, ..Self::new(error) }
     }
 
     /// Shortens the text and replaces control characters, since serde quotes the input in its errors.
@@ -153,9 +167,21 @@ impl serde::ser::Error for CodecError {
     }
 }
 
-impl serde::de::Error for CodecError {
+impl de::Error for CodecError {
     fn custom<T: fmt::Display>(text: T) -> Self {
         Self::new(text)
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Self::of_name(de::Error::missing_field(field))
+    }
+
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        Self::of_name(de::Error::unknown_field(field, expected))
+    }
+
+    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
+        Self::of_name(de::Error::unknown_variant(variant, expected))
     }
 }
 

@@ -79,7 +79,10 @@ impl Codec {
     /// # Errors
     /// The value has no encoding, or exceeds a [limit](Self#limits).
     #[inline]
-    pub fn encode<T: Serialize>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+    pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
         self.with_max_depth(Self::DEFAULT_MAX_DEPTH).encode(value, into)
     }
 

@@ -26,14 +26,50 @@ impl LimitedCodec {
     /// # Errors
     /// As for [`Codec::encode`].
     #[inline]
-    pub fn encode<T: Serialize>(self, value: &T, mut into: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+    pub fn encode<T>(self, value: &T, into: Vec<u8>) -> Result<Vec<u8>, CodecError>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let (start, limits) = (into.len(), Limits::for_encoding(self));
+        let mut bytes = self.write(value, into, &limits)?;
+        if limits.somes.get() > 0
+            && let Some(patch) = self.encode_patch(value, limits.somes.get())
+        {
+            bytes.splice(start.., patch);
+        }
+        Ok(bytes)
+    }
+
+    /// Encodes a value with plain nils, if its type reads all of its `Some` around a nil from those.
+    ///
+    /// The field of a merge patch writes `Some(None)` like any other, and only its `Deserialize` shows that it needs a
+    /// plain nil. The receiver cannot mend that, since serde hides the failure inside `flatten` and `untagged`.
+    #[cold]
+    fn encode_patch<T>(self, value: &T, somes: u32) -> Option<Vec<u8>>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let mut limits = Limits::for_encoding(self);
+        limits.has_plain_nils = true;
+        let plain = self.write(value, Vec::new(), &limits).ok()?;
         let limits = Limits::for_encoding(self);
+        self.write(&self.decode::<T>(&plain).ok()?, Vec::new(), &limits).ok()?;
+        (limits.somes.get() == somes).then_some(plain)
+    }
+
+    #[inline]
+    fn write(
+        self,
+        value: &impl Serialize,
+        mut into: Vec<u8>,
+        limits: &Limits,
+    ) -> Result<Vec<u8>, CodecError> {
         let start = into.len();
         let encoded = if self.codec == Codec::Postcard {
             postcard::serialize_with_flavor(&limits.apply(value), Append(into))
                 .map_err(CodecError::of_postcard_encoder)
         } else {
-            self.write_named(value, &mut into, &limits).map(|()| into)
+            self.write_named(value, &mut into, limits).map(|()| into)
         };
         let bytes = limits.check().and(encoded)?;
         limits.check_elements(bytes.len() - start)?;
@@ -63,7 +99,7 @@ impl LimitedCodec {
         decoded
     }
 
-    /// Returns the length of the encoding of a value.
+    /// Returns the length of the encoding of a value. That of a merge patch may be shorter.
     #[doc(hidden)]
     #[inline]
     pub fn encoded_len(self, value: &impl Serialize) -> Result<usize, CodecError> {

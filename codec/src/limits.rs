@@ -22,6 +22,10 @@ pub(crate) struct Limits {
     max_elements: usize,
     /// It is kept here, since serde passes on only the text of an error, and a type may ignore an error.
     excess: Cell<Option<Excess>>,
+    /// How many `Some` the default codec has met directly around a nil.
+    pub(crate) somes: Cell<u32>,
+    /// Whether it leaves those out, as JSON does.
+    pub(crate) has_plain_nils: bool,
 }
 
 /// The limit that a value has exceeded.
@@ -58,6 +62,8 @@ impl Limits {
             elements: Cell::new(0),
             max_elements: usize::MAX,
             excess: Cell::new(None),
+            somes: Cell::new(0),
+            has_plain_nils: false,
         }
     }
 

@@ -3,7 +3,6 @@
 //! rmp-serde encodes it. Its decoder cannot look at a value before it consumes it, which `Some(None)` needs.
 
 mod decoder;
-mod fallback;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -16,7 +15,7 @@ use serde::{
     ser::{Error, Impossible},
 };
 
-use self::{decoder::Decoder, fallback::Fallback};
+use self::decoder::{Binary, Decoder};
 use crate::{CodecError, limits::Limits, message_pack};
 
 /// Whether a payload is of the default codec.
@@ -56,12 +55,15 @@ pub(crate) fn encode(value: &impl Serialize, mut into: impl Write) -> Result<(),
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], limits: &Limits) -> Result<T, CodecError> {
     let bytes = bytes.strip_prefix(MARK).ok_or_else(CodecError::lacks_mark)?;
-    let mut fallback = Fallback::default();
+    let mut decoder = Decoder::new(bytes, limits, Binary::Unused);
     loop {
-        let mut decoder = Decoder::new(bytes, limits, &mut fallback);
         match T::deserialize(limits.apply(&mut decoder)) {
             Ok(value) => return decoder.end().map(|()| value),
-            Err(_) if fallback.widen() => limits.restart()?,
+            // A type may write bytes and read a list, as JSON lets it. Its visitor cannot be asked which it takes.
+            Err(error) if decoder.binary == Binary::Used && !error.is_of_name() => {
+                limits.restart()?;
+                decoder = Decoder::new(bytes, limits, Binary::GivenUp);
+            }
             Err(error) => return Err(error),
         }
     }

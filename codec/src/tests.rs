@@ -78,15 +78,21 @@ fn postcard_refuses_an_omitted_field_even_if_the_rest_happens_to_decode() {
 }
 
 #[test]
-fn a_value_is_encoded_without_a_decoder() {
+fn a_value_is_encoded_without_its_decoder() {
     #[derive(Serialize)]
     struct Report {
-        limit: Option<Option<u8>>,
+        limit: Option<u8>,
         order: Order,
     }
 
+    impl<'de> Deserialize<'de> for Report {
+        fn deserialize<D: serde::Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+            panic!("the sender has run the decoder")
+        }
+    }
+
     for codec in [Json, MarkedMessagePack, MessagePack, Postcard] {
-        codec.encode(&Report { limit: Some(None), order: Order::Read }, Vec::new()).unwrap();
+        codec.encode(&Report { limit: None, order: Order::Read }, Vec::new()).unwrap();
     }
 }
 

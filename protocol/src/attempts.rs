@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rumormill_codec::LimitedCodec;
 use rumormill_compression::Compression;
 use rumormill_transport_api::NodeId;
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use crate::{
@@ -35,7 +35,7 @@ impl Protocols {
         &self,
         name: String,
         put_prefix: impl FnOnce(&mut Vec<u8>),
-        request: &impl Serialize,
+        request: &(impl Serialize + DeserializeOwned),
         codec: LimitedCodec,
         compression: Compression,
     ) -> Attempts {

@@ -11,7 +11,7 @@ use rumormill_protocol::{
 };
 use rumormill_state::{Owners, Placement, Selector};
 use rumormill_transport_api::{NodeId, excerpt};
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
@@ -103,7 +103,7 @@ impl ShardClient {
         ShardStreamCall(self.prepare(C::NAME, key.as_ref(), &request, codec, Compression::Off))
     }
 
-    fn prepare<C: Serialize>(
+    fn prepare<C: Serialize + DeserializeOwned>(
         &self,
         name: &str,
         key: &str,

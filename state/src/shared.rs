@@ -127,7 +127,7 @@ pub enum SharedError {
         /// The length that its encoding would have.
         len: usize,
     },
-    /// The change has an encoding, but the other holders would not decode it as it is.
+    /// The change is too deep for the other holders, or leaves out a field that postcard needs.
     #[error("the change would not arrive: {reason}")]
     Undecodable {
         /// What the codec reported.

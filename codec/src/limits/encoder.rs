@@ -203,10 +203,11 @@ impl<S: Serializer> Nested<'_, S> {
     /// Writes `None` or `()`. MessagePack and JSON have one nil for both, and write nothing for a `Some` around it.
     #[inline]
     fn nil(self, plain: impl FnOnce(S) -> Result<S::Ok, S::Error>) -> Result<S::Ok, S::Error> {
-        let somes = self.level.somes;
-        if somes == 0 || !self.is_marked() {
+        let Level { limits, somes, .. } = self.level;
+        if somes == 0 || !self.is_marked() || limits.has_plain_nils {
             return plain(self.inner);
         }
+        limits.somes.update(|sum| sum.saturating_add(somes));
         let somes = u8::try_from(somes).map_err(|_| S::Error::custom(TOO_MANY_SOMES))?;
         Extension::SomeNil.serialize(&[somes], self.inner)
     }

@@ -12,10 +12,7 @@ use serde::{
     forward_to_deserialize_any,
 };
 
-use super::{
-    fallback::Fallback,
-    token::{Token, Tokens},
-};
+use super::token::{Token, Tokens};
 use crate::{CodecError, limits::Limits};
 
 pub(super) struct Decoder<'de> {
@@ -27,7 +24,17 @@ pub(super) struct Decoder<'de> {
     /// How many bytes remained at the start of the last key of a map.
     key_start: usize,
     limits: &'de Limits,
-    fallback: &'de mut Fallback,
+    pub(super) binary: Binary,
+}
+
+/// What becomes of bytes and of integers beyond 64 bits if a type does not ask for them, as when serde buffers them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Binary {
+    Unused,
+    /// One was presented as it is.
+    Used,
+    /// Bytes are presented as a list, and such an integer only to a field that is ignored.
+    GivenUp,
 }
 
 /// The elements of an array or the entries of a map that remain.
@@ -43,8 +50,8 @@ type Name = &'static str;
 
 impl<'de> Decoder<'de> {
     #[inline]
-    pub(super) fn new(input: &'de [u8], limits: &'de Limits, fallback: &'de mut Fallback) -> Self {
-        Self { tokens: Tokens(input), depth: 0, somes: 0, key_start: usize::MAX, limits, fallback }
+    pub(super) fn new(input: &'de [u8], limits: &'de Limits, binary: Binary) -> Self {
+        Self { tokens: Tokens(input), depth: 0, somes: 0, key_start: usize::MAX, limits, binary }
     }
 
     #[inline]
@@ -74,8 +81,7 @@ impl<'de> Decoder<'de> {
     fn visit<V: Visitor<'de>>(&mut self, token: Token<'de>, visitor: V) -> Decoded<V::Value> {
         match token {
             Token::Nil => visitor.visit_unit(),
-            Token::SomeNil if self.fallback.use_some::<V::Value>() => visitor.visit_some(self),
-            Token::SomeNil => self.skip_somes().and_then(|()| visitor.visit_unit()),
+            Token::SomeNil => visitor.visit_some(self),
             Token::Bool(value) => visitor.visit_bool(value),
             Token::Unsigned(number) => visitor.visit_u64(number),
             Token::Signed(number) => visitor.visit_i64(number),
@@ -114,11 +120,12 @@ impl<'de> Decoder<'de> {
         Ok(value)
     }
 
-    /// Takes what remains of a [`Token::SomeNil`].
-    #[cold]
-    fn skip_somes(&mut self) -> Decoded<()> {
-        self.somes = 0;
-        self.tokens.next().map(drop)
+    /// Returns whether this pass presents bytes and wide integers as they are, and notes that it has met one.
+    fn use_binary(&mut self) -> bool {
+        if self.binary == Binary::Unused {
+            self.binary = Binary::Used;
+        }
+        self.binary == Binary::Used
     }
 
     /// Takes a key that is a string, and parses it. JSON has only such keys, so a type may write a key as a string and
@@ -174,15 +181,14 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     #[inline(never)]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
         match self.next()? {
-            Token::Bytes(bytes) if !self.fallback.use_binary() => {
+            Token::Bytes(bytes) if !self.use_binary() => {
                 self.visit(Token::ByteList(bytes), visitor)
             }
             // serde cannot buffer these, even for a field that it then ignores.
-            Token::I128(_) | Token::U128(_) if !self.fallback.use_binary() => {
-                visit_placeholder(visitor).map_err(|_| {
+            Token::I128(_) | Token::U128(_) if !self.use_binary() => visit_placeholder(visitor)
+                .map_err(|_| {
                     CodecError::new("its type does not take an integer beyond 64 bits there")
-                })
-            }
+                }),
             token => self.visit(token, visitor),
         }
     }
@@ -217,11 +223,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     #[inline]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Decoded<V::Value> {
         let is_none = match self.tokens.somes() {
-            Some(_) => match self.next()? {
-                Token::Nil => true,
-                _ if self.fallback.use_some::<V::Value>() => false,
-                _ => self.skip_somes().map(|()| true)?,
-            },
+            Some(_) => matches!(self.next()?, Token::Nil),
             None => self.tokens.skip_nil(),
         };
         if is_none { visitor.visit_none() } else { visitor.visit_some(self) }

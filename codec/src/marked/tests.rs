@@ -92,7 +92,6 @@ fn the_types_of_fields_may_change_if_their_values_fit() {
     assert_eq!(convert(250_u128), Ok(250_u8));
     assert_eq!(convert(-1_i8), Ok(-1_i128));
     assert_eq!(convert(7_u8), Ok(Some(7_u8)));
-    assert_eq!(convert(Some(None::<u8>)), Ok(None::<u8>));
     assert_eq!(convert(vec![200_u8]), Ok(vec![200_u32]));
     assert_eq!(convert(vec![200_u32]), Ok(vec![200_u8]));
     assert_eq!(convert(vec![200_u8]), Ok(Bytes(vec![200])));
@@ -106,6 +105,7 @@ fn the_types_of_fields_may_change_if_their_values_fit() {
     convert::<i128>(u128::MAX).unwrap_err();
     convert::<[u8; 2]>(vec![1_u8; 3]).unwrap_err();
     convert::<(u8, u8)>((1, 2, 3)).unwrap_err();
+    convert::<Option<u8>>(Some(None::<u8>)).unwrap_err();
     convert::<Shape>(0_u8).unwrap_err();
 }
 

@@ -272,8 +272,7 @@ fn the_default_carries_each_type_under_each_attribute_if_json_does() {
     check!((), Marker, Option<Option<u8>>, Loose, Value, Shape, Bytes, Converted, Defaults);
     check!(BTreeMap<i32, BTreeMap<bool, PhantomData<u8>>>, (u128, i128));
     check!(((char, (u64, f32)), ((IpAddr, Duration), ([u8; 8], BTreeSet<u16>))));
-    // A patch alone is read from any map, which makes `Untagged` ambiguous.
-    check!((Patch, u8));
+    check!(Patch);
 }
 
 #[test]

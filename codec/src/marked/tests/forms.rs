@@ -117,14 +117,47 @@ fn a_type_that_reads_some_none_from_a_plain_nil_is_carried() {
     for limit in [None, Some(None), Some(Some(1))] {
         carries_buffered(|| Patch { limit });
     }
-    // The other options of the value keep their `Some`.
-    let cleared = || Patch::<u8> { limit: Some(None) };
-    carries((Some(None::<u8>), cleared(), Some(()), Patch::<String> { limit: Some(None) }));
+    carries(Patch::<Marker> { limit: Some(None) });
+    carries(Patch::<Value> { limit: Some(None) });
+    // That is what 0.13 reads.
+    assert_eq!(
+        encode(&Patch::<u8> { limit: Some(None) }),
+        [MARK, &b"\x81\xa5limit\xc0"[..]].concat()
+    );
+}
+
+#[test]
+fn a_patch_arrives_where_serde_would_hide_its_failure() {
+    types! {
+        #[serde(untagged)]
+        enum Change { Patch(Patch<u8>), Other(Value) }
+    }
+
+    carries(Flat { inner: Some(Patch::<u8> { limit: Some(None) }) });
+    carries(Change::Patch(Patch { limit: Some(None) }));
+}
+
+#[test]
+fn a_type_that_refuses_some_none_does_not_get_none() {
+    #[derive(Debug, Deserialize)]
+    #[serde(try_from = "Option<Option<u8>>")]
+    struct Kept;
+
+    impl TryFrom<Option<Option<u8>>> for Kept {
+        type Error = &'static str;
+
+        fn try_from(value: Option<Option<u8>>) -> Result<Self, Self::Error> {
+            if value == Some(None) { Err("it may not be cleared") } else { Ok(Self) }
+        }
+    }
+
+    Marked.decode::<Kept>(&encode(&Some(None::<u8>))).unwrap_err();
 }
 
 #[test]
 fn another_pass_does_not_count_the_elements_again() {
-    carries((vec![0_u16; 100_000], Patch::<u8> { limit: Some(None) }));
+    let sent = (vec![0_u16; 100_000], Bytes(vec![1, 200]));
+    assert_eq!(convert(sent), Ok((vec![0_u16; 100_000], [1_u8, 200])));
 }
 
 #[test]
