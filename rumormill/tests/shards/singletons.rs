@@ -2,10 +2,8 @@
 
 use rumormill::shards::Stop;
 
-use super::{
-    rooms::{cases, churn, lan, start_all},
-    *,
-};
+use super::*;
+use crate::shards::rooms::{cases, churn, lan, start_all};
 
 /// The nodes on which a task runs, and what has happened so far.
 #[derive(Clone, Default)]

@@ -3,10 +3,8 @@
 use rumormill::{StreamCall, protocol::Items};
 use tokio::time::timeout;
 
-use super::{
-    rooms::{Room, Watch, World, cases, churn, lan, start_all},
-    *,
-};
+use super::*;
+use crate::shards::rooms::{Room, Watch, World, cases, churn, lan, start_all};
 
 #[derive(Serialize, Deserialize)]
 enum Odd {

@@ -1,9 +1,7 @@
 //! The timers of keys.
 
-use super::{
-    rooms::{Arm, Room, World, cases, churn, lan, start_all},
-    *,
-};
+use super::*;
+use crate::shards::rooms::{Arm, Room, World, cases, churn, lan, start_all};
 
 async fn holder(has_store: bool) -> (Cluster, World, Shards<Room>) {
     let mut cluster = Cluster::new(seed(1));
