@@ -1,6 +1,6 @@
 //! The path of a call or a stream to the value of its key.
 
-use std::sync::Arc;
+use std::{mem::replace, sync::Arc};
 
 use bytes::Bytes;
 use rumormill_protocol::{Call, Caller, LimitedCodec};
@@ -89,6 +89,7 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
     if !lease.has_turn && !Box::pin(wait_in_queue(&mut lease, name, bytes.len(), caller)).await {
         return Err(Status::Busy.with_body(b"it has more calls than it can serve in time"));
     }
+    let mut has_passed = false;
     loop {
         let now = Instant::now();
         let found = match lease.enter(now) {
@@ -96,6 +97,11 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
             Found::Value { has_store } if !(needs_saved_value && lease.has_round()) => {
                 let (entry, saved) = Entry::new(lease, has_store, Some((caller, name)), now);
                 return Ok((entry, saved, request));
+            }
+            // The save is queued already. A save for each such request would leave none for the writers to share.
+            Found::Value { .. } if !replace(&mut has_passed, true) => {
+                Box::pin(lease.pass()).await;
+                continue;
             }
             found => found,
         };

@@ -334,11 +334,18 @@ impl<C: StreamCall> IntoFuture for ShardStreamCall<C> {
     fn into_future(self) -> Self::IntoFuture {
         let deadline = self.0.attempts.deadline();
         Box::pin(async move {
-            let ShardCall { attempts, key, .. } = &self.0;
+            let ShardCall { attempts, key, client: ShardClient(client), .. } = &self.0;
             let attempt = |to, is_lost: bool| async move {
                 let error =
                     |kind, reason: &str| Error::with_reason(kind, to, attempts.name(), reason);
-                match attempts.open::<C>(to, is_lost.into(), deadline).await {
+                // A watcher learns of a failed holder before the owners do, and must not wait for a dial to it.
+                let is_gone = |_: &_| !client.owners.has_tag(to, &client.tag);
+                let opened = tokio::select! {
+                    biased;
+                    opened = attempts.open::<C>(to, is_lost.into(), deadline) => opened,
+                    Some(_) = client.owners.wait_for(is_gone) => return Err(Miss::NotHere(None)),
+                };
+                match opened {
                     Ok((head, items)) => Ok(body_of(&head, key, error)?.map(|_| items)),
                     // Any stream can end with its holder, so a handler has to bear being started again.
                     Err(error) if may_repeat(&error, true) => Err(Miss::Gone(error)),

@@ -29,7 +29,6 @@ use crate::{
     receiver, search,
     shards::{Load, Shards, Value},
     store,
-    timers::Timers,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
     wire::Version,
@@ -120,7 +119,7 @@ impl<T: Value> Hosted for Holder<T> {
     fn stats(&self) -> Stats {
         let table = self.table.lock();
         let keys = table.partitions.iter().map(|partition| partition.keys.len()).sum();
-        let timers = table.timers.as_ref().map_or(0, Timers::len);
+        let timers = table.waiting_timers();
         let mut stats =
             Stats { keys, partitions: table.tokens.count(), timers, ..table.stats.clone() };
         drop(table);
@@ -197,6 +196,10 @@ async fn follow_owners<T: Value>(holder: &Arc<Holder<T>>) {
             change = owners.changed() => {
                 let Some(change) = change else { return };
                 note_former_owners(holder, &change);
+                // Another side of a split may have the keys now, so their watchers must not wait here.
+                if change.new.members().len() == 0 {
+                    (0..holder.partitions).for_each(|it| holder.table.lock().end_streams(it));
+                }
                 // A sender may wait for the handlers of a partition that no longer has to move.
                 holder.changed.notify_waiters();
                 search_at = Some(Instant::now() + SEARCH_DELAY);

@@ -219,9 +219,13 @@ impl<T> Table<T> {
     pub(crate) fn outdate(&mut self, partition: u32) {
         let era = &mut self.partitions[partition as usize].era;
         *era = era.wrapping_add(self.save.is_some().into());
+        self.end_streams(partition);
+        self.schedule_all(partition);
+    }
+
+    pub(crate) fn end_streams(&self, partition: u32) {
         let cells = self.partitions[partition as usize].keys.values();
         cells.for_each(|cell| cell.state.lock().end_streams());
-        self.schedule_all(partition);
     }
 
     /// Takes all keys out of a partition. Their loads, timers and streams end, and their queued calls look for the new

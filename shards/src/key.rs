@@ -194,6 +194,14 @@ impl<T> Lease<T> {
         }
     }
 
+    /// Lets the users that are queued go first, and waits for another turn.
+    pub(crate) async fn pass(&mut self) {
+        debug_assert!(self.has_turn);
+        self.has_turn = false;
+        self.cell.turn.add_permits(1);
+        self.turn().await;
+    }
+
     /// Whether earlier users have made changes that wait for their save.
     pub(crate) fn has_round(&self) -> bool {
         self.cell.state.lock().round.is_some()

@@ -8,7 +8,7 @@ use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols};
 use rumormill_state::{Member, Owners, Readiness};
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::{
     holder::{Holder, tag},
@@ -54,7 +54,14 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
     }
     // Counted first, since the program takes the keys as soon as the shards are closed.
     let keys = unsaved(holder);
+    let timers = holder.table.lock().waiting_timers();
     holder.close();
+    if timers > 0 && keys == 0 {
+        warn!(
+            placement = &*holder.name,
+            timers, "no member has taken these timers, so they wait until their keys are loaded"
+        );
+    }
     if keys > 0 {
         let reason = match has_takers {
             Some(_) => "no member is left to take them",
@@ -85,7 +92,7 @@ async fn hand_over<T>(holder: &Holder<T>) -> bool {
             && member.matches(holder.placement.selector())
             && member.readiness() != Some(Readiness::Draining)
     };
-    if unsaved(holder) > 0 {
+    if unsaved(holder) > 0 || holder.table.lock().waiting_timers() > 0 {
         // A successor may have started, whose tag is still on its way.
         let successor = holder.state.wait_for(|view| view.iter().any(is_taker));
         drop(timeout_at(Instant::now() + LATE_TIMEOUT, successor).await);

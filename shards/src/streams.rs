@@ -1,12 +1,7 @@
 //! Runs the handlers of streams. A stream holds nothing of its key once its handler has dropped the entry, and ends
 //! with the value that the handler has read.
 
-use std::{
-    future::{pending, ready},
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_protocol::{CallError, Caller, Error, ErrorKind, ItemSender, StreamCall};
@@ -39,13 +34,14 @@ where
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
     let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: true };
     // Boxed, since the future of a stream lives much longer than it waits for its key.
-    let (mut entry, _, request) = match Box::pin(acquire(&holder, request)).await {
+    let (mut entry, saved, request) = match Box::pin(acquire(&holder, request)).await {
         Ok(acquired) => acquired,
         Err(refusal) => return Ok(items.send_head(&refusal).await?),
     };
     items.send_head(&Status::Replied.head()).await?;
     let key = excerpt(entry.key());
     let released = entry.on_release();
+    let moved = || Error::with_reason(ErrorKind::Moved, holder.own, C::NAME, "");
     let ending = async {
         let placement = &*holder.name;
         let Ok(released) = timeout(HOLD_TIMEOUT, released).await else {
@@ -60,7 +56,7 @@ where
             () = holder.closed.wait() => (),
         }
         debug!(placement, key, "a stream ends with the value of its key");
-        Error::with_reason(ErrorKind::Moved, holder.own, C::NAME, "")
+        moved()
     };
     // A handler that uses up the budget of its task must not hide the end.
     let mut ending = pin!(unconstrained(ending));
@@ -69,11 +65,15 @@ where
         result = handler(entry, request, items) => result,
         error = &mut ending => return Err(error.into()),
     };
-    // A handler that waits for a channel in the value returns when that value is dropped. Its stream is not complete.
+    let is_saved = async {
+        let Some(saved) = saved else { return true };
+        matches!(saved.await, Ok(Ok(())))
+    };
+    // A stream is not complete if its handler has returned because the value was dropped, or if its change is undone.
     tokio::select! {
         biased;
         error = ending => Err(error.into()),
-        () = ready(()) => result,
+        is_saved = is_saved => if is_saved { result } else { Err(moved().into()) },
     }
 }
 

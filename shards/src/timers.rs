@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeSet,
+    future::pending,
     mem::replace,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -82,10 +83,6 @@ impl<T> Timers<T> {
         }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.waiting.len()
-    }
-
     fn time_of(&self, value: &T) -> Option<u64> {
         let time = without_panic(|| (self.time)(value)).ok()??;
         let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
@@ -130,6 +127,8 @@ impl<T> Table<T> {
                 let at = timers.time_of(value);
                 // Until the change is saved, the store may still have the former time.
                 timer.is_set = at.is_some() || (timer.is_set && has_store && state.is_changed);
+                // The same time may be set again later, which is no repetition.
+                timer.fired = timer.fired.filter(|_| timer.is_set);
                 if at == timer.fired { at.map(|at| at.max(timer.retry_at)) } else { at }
             }
             None => {
@@ -138,6 +137,10 @@ impl<T> Table<T> {
             }
         };
         timers.set(partition, &cell.key, timer, at);
+    }
+
+    pub(crate) fn waiting_timers(&self) -> usize {
+        self.timers.as_ref().map_or(0, |timers| timers.waiting.len())
     }
 
     pub(crate) fn has_timer(&self, value: &T) -> bool {
@@ -165,16 +168,19 @@ impl<T> Table<T> {
 
 /// Starts the timers that are due. Never returns.
 pub(crate) async fn run<T: Value>(holder: Arc<Holder<T>>) {
-    let running = Arc::new(Semaphore::new(MAX_RUNNING));
+    let [running, storing] = [MAX_RUNNING, MAX_STORING].map(|max| Arc::new(Semaphore::new(max)));
     let sooner = holder.table.lock().timers.as_ref().expect(IS_SET).sooner.clone();
     loop {
         let changed = holder.changed.notified();
         drop(running.acquire().await);
-        let (due, wait) = take_due(&holder, running.available_permits().min(MAX_BATCH));
+        drop(storing.acquire().await);
+        let max = running.available_permits().min(storing.available_permits());
+        let (due, wait) = take_due(&holder, max);
         for lease in due {
             // A timer that waits for a busy key must not keep those of other keys from running.
-            let permit = lease.has_turn.then(|| running.clone().try_acquire_owned().ok()).flatten();
-            holder.clone().spawn(boxed(fire(lease, permit)));
+            let permits = [&running, &storing]
+                .map(|it| it.clone().try_acquire_owned().ok().filter(|_| lease.has_turn));
+            holder.clone().spawn(boxed(fire(lease, permits, storing.clone())));
         }
         consume_budget().await;
         let woken = async {
@@ -217,7 +223,11 @@ fn take_due<T>(holder: &Arc<Holder<T>>, max: usize) -> (Vec<Lease<T>>, Duration)
 }
 
 /// Runs the handler in the key's turn, if the timer is still due then. The end of that turn schedules it again.
-async fn fire<T: Value>(mut lease: Lease<T>, _permit: Option<OwnedSemaphorePermit>) -> Option<()> {
+async fn fire<T: Value>(
+    mut lease: Lease<T>,
+    [_running, mut store_permit]: [Option<OwnedSemaphorePermit>; 2],
+    storing: Arc<Semaphore>,
+) -> Option<()> {
     let (holder, cell) = (lease.holder.clone(), lease.cell.clone());
     lease.turn().await;
     cell.state.lock().timer.is_queued = false;
@@ -256,15 +266,26 @@ async fn fire<T: Value>(mut lease: Lease<T>, _permit: Option<OwnedSemaphorePermi
         );
     }
     let (entry, saved) = Entry::new(lease, has_store, None, Instant::now());
-    if timeout(HANDLER_TIMEOUT, handler(entry)).await.is_err() {
-        debug!(
-            placement = &*holder.name,
-            key = excerpt(&cell.key),
-            "the handler of a timer was dropped"
-        );
+    store_permit.take_if(|_| !has_store);
+    let mut handling = handler(entry);
+    if timeout(QUICK_HANDLER, &mut handling).await.is_err() {
+        // A slow handler must not hold up the timers of other keys.
+        store_permit = None;
+        if timeout(HANDLER_TIMEOUT, handling).await.is_err() {
+            debug!(key = excerpt(&cell.key), "the handler of a timer was dropped");
+        }
     }
-    // The permit also covers the save, so that timers do not crowd the calls out of the store.
-    saved?.await.ok().map(drop)
+    let saved = saved?;
+    // The save has begun. Without a permit, it waits for one beside that, and so keeps further timers from starting.
+    let counted = async {
+        let _permit = if store_permit.is_some() { None } else { storing.acquire().await.ok() };
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        _ = saved => Some(()),
+        never = counted => never,
+    }
 }
 
 impl Timer {
@@ -292,8 +313,10 @@ fn warn_of_repetition<T>(holder: &Holder<T>, cell: &Cell<T>, reason: &str) {
 const IS_SET: &str = "invariant: the timers are never unset";
 /// The timers of idle keys that load, run or save at a time. Further ones wait.
 const MAX_RUNNING: usize = 4096;
-/// The timers that are started with one lock of the table.
-const MAX_BATCH: usize = 64;
+/// No timer starts while so many use the store, so that they do not crowd the calls out of it.
+const MAX_STORING: usize = 64;
+/// For so long, a handler counts as using the store, since its save is about to follow.
+const QUICK_HANDLER: Duration = Duration::from_millis(10);
 /// The time of day can be set, and goes on while the machine sleeps.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// A handler that takes longer is dropped, so that it does not block its key for good.

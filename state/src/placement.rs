@@ -51,9 +51,9 @@ pub(crate) struct Candidate {
     pub(crate) group: Option<Box<str>>,
 }
 
-impl From<&str> for Placement {
-    fn from(name: &str) -> Self {
-        Self::new(name)
+impl<S: AsRef<str>> From<S> for Placement {
+    fn from(name: S) -> Self {
+        Self::new(name.as_ref())
     }
 }
 

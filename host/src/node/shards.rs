@@ -74,7 +74,7 @@ impl Node {
     ///
     /// When the task has to move or the node leaves, its [`Stop`] completes, and the task should return. It starts on the
     /// next member only after that, and is dropped if it takes more than 10 s. If it panics or returns an error, it is
-    /// started again after a back-off of up to 30 s. If it returns `Ok` by itself, it starts again only when it moves.
+    /// started again after a back-off of up to 30 s. If it returns `Ok` by itself, it starts again when it moves, and may after a fault.
     ///
     /// **This is not a lock.** In a split or after a long pause of a process, two members can run the task at once.
     ///

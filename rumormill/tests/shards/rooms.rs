@@ -44,11 +44,14 @@ pub(super) struct World(Arc<Mutex<Facts>>);
 pub(super) struct Facts {
     pub(super) has_store: bool,
     pub(super) rows: BTreeMap<String, (Option<SystemTime>, Vec<u64>)>,
+    pub(super) handler_time: Duration,
     pub(super) fails_loads: bool,
     pub(super) fails_saves: bool,
     /// Saves take effect, and then report an error.
     pub(super) loses_replies: bool,
     pub(super) save_time: Duration,
+    /// The store writes one row at a time.
+    pub(super) connection: Option<Arc<tokio::sync::Mutex<()>>>,
     pub(super) loads: usize,
     /// How late each run of a key's timer was.
     pub(super) fired: BTreeMap<String, Vec<Duration>>,
@@ -77,7 +80,8 @@ impl World {
         let fire = async move |mut room: Entry<Room>| {
             let late = clock.system_time().duration_since(room.due.take().unwrap()).unwrap();
             world.facts().fired.entry(room.key().into()).or_default().push(late);
-            wait(Duration::from_millis(5)).await;
+            let time = world.facts().handler_time;
+            wait(time + Duration::from_millis(5)).await;
         };
         rooms.timer(|room| room.due, fire).unwrap();
         rooms
@@ -124,7 +128,11 @@ impl World {
     }
 
     async fn save(&self, key: String, room: Option<&mut Room>) -> Result<(), &'static str> {
-        let time = self.facts().save_time;
+        let (time, connection) = {
+            let facts = self.facts();
+            (facts.save_time, facts.connection.clone().unwrap_or_default())
+        };
+        let _connection = connection.lock().await;
         wait(time).await;
         let mut facts = self.facts();
         if facts.fails_saves {

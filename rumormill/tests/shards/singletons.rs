@@ -81,7 +81,7 @@ async fn two_never_run_at_once_through_joins_drains_leaves_and_short_faults() {
         let all = [(); 6].map(|()| Runs::default());
         let register = |node: &Node| {
             for (runs, number) in all.iter().zip(0..) {
-                runs.register(node, &*format!("task{number}"), SECOND / 2 * number);
+                runs.register(node, format!("task{number}"), SECOND / 2 * number);
             }
         };
         start_all(&mut cluster, size, register).await;

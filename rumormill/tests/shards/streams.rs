@@ -13,6 +13,7 @@ enum Odd {
     Floods,
     KeepsEntry,
     RemovesKey,
+    TakesNumbers,
 }
 
 impl StreamCall for Odd {
@@ -29,6 +30,11 @@ fn serve_odd(rooms: &Shards<Room>) {
             loop {
                 items.send(&"x".repeat(10_000)).await?;
             }
+        }
+        Odd::TakesNumbers => {
+            let mut room = room;
+            room.numbers.clear();
+            Ok(())
         }
         Odd::KeepsEntry => std::future::pending().await,
         Odd::RemovesKey => {
@@ -107,6 +113,66 @@ async fn a_stream_begins_with_no_change_that_is_rolled_back() {
     change.await.unwrap().unwrap_err();
     assert_eq!(items.next().await, Some(Ok(1)));
     assert!(timeout(5 * SECOND, items.next()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_not_complete_if_its_own_change_is_rolled_back() {
+    let (_cluster, world, _, client) = holder(true).await;
+    world.facts().save_time = SECOND / 10;
+    assert_eq!(client.call_stream("k", Odd::TakesNumbers).await.unwrap().next().await, None);
+    world.facts().fails_saves = true;
+    for odd in [Odd::TakesNumbers, Odd::RemovesKey] {
+        until_moved(client.call_stream("k", odd).await.unwrap()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_share_their_saves_while_watchers_arrive() {
+    let (_cluster, world, _, client) = holder(true).await;
+    world.facts().save_time = SECOND / 50;
+    let mut tasks = JoinSet::new();
+    for number in 0..500 {
+        let write = client.call("k", Push(number)).timeout(SECOND);
+        tasks.spawn(async { _ = write.await.unwrap() });
+        wait(SECOND / 200).await;
+        let open = client.call_stream("k", Watch(usize::MAX)).timeout(SECOND);
+        tasks.spawn(async { drop(open.await.unwrap()) });
+        wait(SECOND / 200).await;
+    }
+    tasks.join_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_opens_again_at_once_after_its_holder_has_lost_power() {
+    let mut cluster = Cluster::new(seed(1));
+    let world = World::with_store(true);
+    start_all(&mut cluster, 4, |node| drop(world.hold(node, placement()))).await;
+    let client = cluster.node("n2").shard_client(placement()).unwrap();
+    let dead = cluster.node("n1");
+    let owners = rumormill::state::Ownership::of(&dead.state().view(), &placement(), dead.id());
+    let key = keys().find(|key| owners.owner(key) == Some(dead.id())).unwrap();
+    let items = client.call_stream(&key, Watch(0)).await.unwrap();
+    wait(90 * SECOND).await;
+    cluster.power_off("n1").await;
+    let watcher = tokio::spawn(async move {
+        until_moved(items).await;
+        client.call_stream(&key, Watch(0)).timeout(5 * SECOND).await.map(drop)
+    });
+    watcher.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_end_on_the_side_of_a_split_that_lacks_min_members() {
+    let mut cluster = Cluster::new(seed(1));
+    let world = World::with_store(true);
+    let placement = || placement().min_members(2);
+    start_all(&mut cluster, 3, |node| drop(world.hold(node, placement()))).await;
+    let alone = cluster.node("n0");
+    let owners = rumormill::state::Ownership::of(&alone.state().view(), &placement(), alone.id());
+    let key = keys().find(|key| owners.owner(key) == Some(alone.id())).unwrap();
+    let items = alone.shard_client(placement()).unwrap().call_stream(key, Watch(0)).await.unwrap();
+    cluster.partition(&["n0"]);
+    until_moved(items).await;
 }
 
 #[tokio::test(start_paused = true)]

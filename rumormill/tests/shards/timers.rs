@@ -176,6 +176,64 @@ async fn after_a_pause_a_holder_finds_the_times_that_a_crashed_one_has_saved() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_a_successor_to_take_saved_timers_and_warns_without_one() {
+    let warnings = Warnings::capture();
+    let (mut cluster, world, rooms) = holder(true).await;
+    let successor = cluster.start_with("b", lan).await.unwrap();
+    rooms.call("first", Arm(20_000)).await.unwrap();
+    rooms.call("second", Arm(3_600_000)).await.unwrap();
+    let late = async {
+        wait(2 * SECOND).await;
+        world.hold(&successor, placement())
+    };
+    tokio::join!(cluster.leave("a"), late);
+    wait(30 * SECOND).await;
+    assert_eq!(world.runs("first"), 1);
+    cluster.leave("b").await;
+    assert_eq!(warnings.find(&["no member has taken these timers"]).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn timers_that_are_due_together_leave_room_for_calls_in_a_slow_store() {
+    for handler_time in [Duration::ZERO, SECOND / 50] {
+        let (_cluster, world, rooms) = holder(true).await;
+        for key in 0..2000 {
+            rooms.call(key.to_string(), Arm(1000)).await.unwrap();
+        }
+        world.facts().connection = Some(Arc::default());
+        world.facts().save_time = SECOND / 50;
+        world.facts().handler_time = handler_time;
+        wait(2 * SECOND).await;
+        rooms.call("other", Push(1)).await.unwrap();
+        wait(60 * SECOND).await;
+        assert_eq!((rooms.stats().fired_timers, rooms.stats().failed_saves), (2000, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_handlers_do_not_keep_other_timers_from_the_store() {
+    let (_cluster, world, rooms) = holder(true).await;
+    world.facts().handler_time = 5 * SECOND;
+    for key in 0..300 {
+        rooms.call(key.to_string(), Arm(1000)).await.unwrap();
+    }
+    wait(SECOND + SECOND / 10).await;
+    assert_eq!(world.facts().fired.len(), 300);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_that_was_cleared_can_be_set_again_without_a_back_off() {
+    let (_cluster, world, rooms) = holder(true).await;
+    for round in 1..10 {
+        let mut visit = rooms.visit();
+        rooms.call("k", Push(1)).await.unwrap();
+        visit.next().await.unwrap().due = Some(std::time::UNIX_EPOCH);
+        wait(SECOND / 25).await;
+        assert_eq!(world.runs("k"), round);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn busy_keys_delay_no_timer_of_another_key() {
     let (_cluster, world, rooms) = holder(false).await;
     let mut calls = JoinSet::new();

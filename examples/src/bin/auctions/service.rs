@@ -153,7 +153,10 @@ async fn wake_overdue(rooms: &ShardClient, store: &Store, stop: Stop) -> Result<
         loop {
             ticks.tick().await;
             for key in store.overdue().await? {
-                rooms.call(key, Wake).await?;
+                // One room that cannot be loaded must not hold up the others.
+                if let Err(error) = rooms.call(&key, Wake).await {
+                    eprintln!("the room {key} was not woken: {error}");
+                }
             }
         }
     };
