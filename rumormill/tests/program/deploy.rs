@@ -102,15 +102,19 @@ fn the_reload_of_a_unit_fails_if_the_configuration_is_refused() {
             line.replace("/run/rumormill-broker", &dir).replace("/run/rumormill", &dir)
         };
         let [start, reload] = ["ExecStart", "ExecReload"].map(command);
-        let [start, reload] = [&start, &reload].map(|it| Vec::from_iter(it.split(' ').skip(1)));
+        let start = Vec::from_iter(start.split(' ').skip(1));
+        let reload = reload.replace("/usr/local/bin/rumormill", env!("CARGO_BIN_EXE_rumormill"));
         let file = start.iter().find(|arg| arg.ends_with(".toml")).expect("a configuration");
         fs::write(file, valid).unwrap();
         let service = DaemonCommand::command(start[0]).args(&start[1..]).start();
         service.wait_for_line("ready");
-        for (text, code) in [(format!("{valid}no_such_key = 1\n"), 1), (valid.into(), 0)] {
+        for (text, is_valid) in [(format!("{valid}no_such_key = 1\n"), false), (valid.into(), true)]
+        {
             fs::write(file, text).unwrap();
-            let reloaded = run(&reload);
-            assert_eq!(reloaded.code, Some(code), "{reloaded:?}");
+            let reloaded = Command::new("sh").args(["-c", &reload]).output().unwrap();
+            let code = reloaded.status.code().unwrap().to_string();
+            let is_success = code == "0" || values_in(unit, "SuccessExitStatus").contains(&&*code);
+            assert_eq!(is_success, is_valid, "{reloaded:?}");
         }
     }
 }
