@@ -75,9 +75,13 @@ async fn a_backup_without_members_catches_up_by_an_address_or_by_a_file() {
 
 #[tokio::test(start_paused = true)]
 async fn no_invitation_from_after_the_backup_works() {
-    for has_journal in [false, true] {
+    for (has_journal, has_note) in [(false, true), (true, true), (false, false)] {
         let machines = Machines::new();
         let a = machines.init("a").await;
+        // A key from `keygen` has none.
+        if !has_note {
+            fs::remove_file(machines.dir("a").path().join("node.key.origin")).unwrap();
+        }
         let earlier = has_journal.then(|| a.operator().invite(HOUR).unwrap());
         machines.back_up();
         let [used, cancelled] = [(); 2].map(|()| a.operator().invite(HOUR).unwrap());

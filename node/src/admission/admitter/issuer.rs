@@ -210,7 +210,7 @@ impl Admitter {
                 return Ok(Offer::Again(used.ticket.clone()));
             }
             Some(_) => return Err(IssueRefusal::Used),
-            None if !self.is_on_record(issuer, invitation).map_err(not_saved)? => {
+            None if !self.is_on_record(issuer, &issued, invitation).map_err(not_saved)? => {
                 return Err(IssueRefusal::Cancelled);
             }
             None if is_removed => return Err(IssueRefusal::Removed),
@@ -230,12 +230,18 @@ impl Admitter {
 
     /// Whether the journal has the invitation. One that it lacks may have been made after a backup that was
     /// restored, and this node cannot know whether it was used or cancelled.
-    fn is_on_record(&self, issuer: Issuer<'_>, invitation: NodeId) -> Result<bool, StateError> {
+    fn is_on_record(
+        &self,
+        issuer: Issuer<'_>,
+        issued: &Issued,
+        invitation: NodeId,
+    ) -> Result<bool, StateError> {
         let invitations = issuer.journal.invitations()?;
+        // Keys without a note may also be an operator's. Only 0.3 has redeemed invitations that no journal has.
         if !invitations.has_records
+            && issued.entries().any(|entry| entry.invitation.is_some())
             && self.state_dir.as_ref().is_some_and(StateDir::is_issuer_of_0_3)
         {
-            // That version has kept no journal.
             return Ok(true);
         }
         Ok(invitations.allows(invitation))
