@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use rumormill_quic_socket::too_narrow;
+use rumormill_quic_socket::check_mtu;
 use rumormill_transport_api::{
     Addr, AddrUse, Batch, Error, HostPort, Idempotent, PathFault, Result, Target, Writer,
     interface_error, race::race,
@@ -106,8 +106,10 @@ async fn connect(
     let (socket, lease) = context.socket_for(remote)?;
     let expect = target.expect.clone();
     let key = ConnKey { remote, expect, server_name: server_name.into() };
-    // Only a new connection needs the certificates.
+    // Only a new connection needs a handshake and the certificates.
     if !socket.conn_cache().contains(&key) {
+        check_mtu(remote)
+            .map_err(|source| Error::Unreachable { addr: target.addr.clone(), source })?;
         context.inner.tls.catch_up().await;
     }
     let outcome = tokio::select! {
@@ -117,9 +119,6 @@ async fn connect(
         // which would take the few errors that the peer's machine sends.
         source = closed_port::refusal(remote), if context.socket.is_some() => {
             return Err(Error::no_listener(&target.addr, source));
-        }
-        source = too_narrow(remote) => {
-            return Err(Error::Unreachable { addr: target.addr.clone(), source });
         }
     };
     match outcome {

@@ -8,7 +8,7 @@ use std::{
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
 use rumormill_identity::SYSTEM_AUTHORITIES;
-use rumormill_quic_socket::too_narrow;
+use rumormill_quic_socket::check_mtu;
 use rumormill_transport_api::{
     Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race,
 };
@@ -98,17 +98,14 @@ async fn connect(
         let config = config.clone();
         let verifier = verifier.clone();
         async move {
+            check_mtu(remote)
+                .map_err(|source| Error::Unreachable { addr: addr.clone(), source })?;
             let failed = |source| Error::io(format!("dialling {addr}"), source);
             let open = |at| sockets::open(at, None);
             let lease = inner.sockets.lease(remote, fault, open).map_err(failed)?;
             let connecting = lease.socket().connect_with(config, remote, &name);
             let connecting = connecting.map_err(|error| invalid(&addr, error))?;
-            let connected = tokio::select! {
-                biased;
-                connected = connecting => connected,
-                source = too_narrow(remote) => return Err(Error::Unreachable { addr, source }),
-            };
-            let connection = connected.map_err(|error| {
+            let connection = connecting.await.map_err(|error| {
                 verifier.error(&addr).unwrap_or_else(|| handshake_failed(&addr, error))
             })?;
             Ok((connection, lease))

@@ -10,7 +10,7 @@ mod udp_socket;
 
 pub use congestion::{CONGESTION, CongestionControl, congestion_control, transport_config};
 #[doc(hidden)]
-pub use narrow_path::too_narrow;
+pub use narrow_path::check_mtu;
 pub use sockets::{DialSockets, KernelBuffers, bind};
 #[doc(hidden)]
 pub use udp_socket::UdpSocket;

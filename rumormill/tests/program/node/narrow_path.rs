@@ -24,6 +24,17 @@ fn the_mtu_of_a_narrow_link_is_named() {
 }
 
 #[test]
+fn a_wrong_mtu_of_a_route_fails_no_dial() {
+    let network = "ip link set lo up
+        ip route replace local 127.0.0.1 dev lo table local mtu lock 1200";
+    in_namespaces(network, || {
+        let (_seed, addr) = listening("seed", "quic://127.0.0.1:0");
+        let joiner = command().args(&["--listen", "quic://127.0.0.1:0", "--join", &addr]).start();
+        joiner.wait_for_stdout(|line| line.starts_with("joined node1"));
+    });
+}
+
+#[test]
 fn a_path_that_drops_full_packets_silently_is_a_named_cause() {
     let network = "PATH=$PATH:/usr/sbin
         ip link set lo up
