@@ -63,7 +63,9 @@ pub(crate) fn has_split_password(addr: &str) -> bool {
     while let Some((option, later)) = options.split_once('&') {
         let value = option.split_once('=').map_or(option, |(_, value)| value);
         let is_split = match value.rsplit_once("://") {
-            Some((_, login)) => host_of_login(login, later).is_some(),
+            // The `@` may be in the path of a later option, as in `ca=/etc/ops@corp/ca.pem`.
+            Some((_, login)) => host_of_login(login, later)
+                .is_some_and(|host| has_port(host) || !later.contains("=/")),
             // Without a scheme, only a port shows that the value is an address.
             None => host_of_login(value, later).is_some_and(has_port),
         };
@@ -101,7 +103,9 @@ fn find_password(scheme: Option<&str>, part: &str) -> Option<Range<usize>> {
     let start = match (scheme, colon) {
         (Some(_), Some(colon)) => skipped + colon.end,
         (Some(scheme), None)
-            if skipped == 0 && takes_token(scheme) && !user.contains(['?', '/']) =>
+            if skipped == 0
+                && takes_token(scheme)
+                && (has_port(host) || !user.contains(['?', '/'])) =>
         {
             0
         }
@@ -123,7 +127,7 @@ fn end_of_host(before: &str, after: &str) -> Option<usize> {
     let (host, port) = host_port.split_once(':')?;
     // A password may begin like a port, so the rest has to show that this is none.
     let is_no_password = match rest.split_at_checked(1) {
-        Some(("/", path)) => path.is_empty() || is_surely_host(host),
+        Some(("/", path)) => path.is_empty() || is_surely_host(host) || host.contains('.'),
         Some(("?", options)) => {
             let has_file_or_login = options
                 .split_once('=')
@@ -191,6 +195,7 @@ mod tests {
             }
         }
         assert_eq!(hide_password("x://bob:a b\"/?#:c@host"), "x://bob:(hidden)@host");
+        assert_eq!(hide_password("nats://to?k/en@hub:7422"), "nats://(hidden)@hub:7422");
         assert_eq!(hide_password("x://bob:12/ab@host:1"), "x://bob:(hidden)@host:1");
     }
 
@@ -245,6 +250,7 @@ mod tests {
             "own://[::1]:1?via=bob@jump:22",
             "own://a:1?a=b:c&name=bob@example.com",
             "own://a:b?name=bob%40example.com",
+            "wss://gw.example:443?proxy=http://p:3128&ca=/etc/ops@corp/ca.pem",
             "own://a?name=bob@example.com&a=http://b:c",
         ] {
             let addr: Addr = text.parse().expect(text);
@@ -261,6 +267,7 @@ mod tests {
             "stdio://ssh?args=bob@host",
             "ws://example.com/@team",
             "ws://example.com:80/@team",
+            "ws://example.com:80/team/@ops",
             "nats://hub:7422?auth=/run/credentials/broker@a.service/hub",
             "tcp://[fe80::1%40]:1",
             "ws://[fe80::1%2540]:1",
