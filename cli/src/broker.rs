@@ -11,6 +11,8 @@ mod error;
 mod job_output;
 #[cfg(feature = "admin")]
 mod membership;
+#[cfg(feature = "node")]
+pub(crate) mod printed_address;
 
 use std::process::ExitCode;
 

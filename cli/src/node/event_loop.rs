@@ -99,6 +99,14 @@ impl NodeLoop {
         }
         #[cfg(feature = "broker")]
         for addr in self.node.operator().broker_addresses() {
+            let settings = self.node.operator().settings();
+            let addr = crate::broker::printed_address::for_clients(
+                &addr,
+                node,
+                &settings.broker,
+                &settings.transports,
+            )
+            .unwrap_or(addr);
             output::note(format_args!("its broker listens on {addr}"));
         }
         let members = self.node.gossip().members();

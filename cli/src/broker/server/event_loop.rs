@@ -3,13 +3,11 @@
 use std::{pin::pin, process::ExitCode, time::Duration};
 
 use rumormill_host::{broker_server::BrokerServer, config::broker::Loaded};
-use rumormill_identity::SecretKey;
 use rumormill_primitives::json_line;
-use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Expect, Target, VerifiedDial};
 use serde_json::{Value, json};
 
 use super::Error;
+use crate::broker::printed_address::for_clients;
 use crate::{
     Result, output,
     service::{Supervisor, Wake, undelivered},
@@ -24,8 +22,11 @@ pub(super) struct BrokerLoop {
 
 impl BrokerLoop {
     pub(super) async fn run(mut self) -> Result<ExitCode> {
+        let config = self.server.config();
+        let (broker, id) = (config.hosted(), self.server.id());
         for addr in self.server.addresses() {
-            let addr = for_clients(&self.server, &addr).unwrap_or(addr).to_string();
+            let addr =
+                for_clients(&addr, id, &broker, &config.transports).unwrap_or(addr).to_string();
             self.print(
                 &json!({ "event": "listening", "address": addr }),
                 &format!("listening on {addr}"),
@@ -96,23 +97,6 @@ impl BrokerLoop {
             notifier.status(&format!("conns: {conns}, topics: {topics}"));
         }
     }
-}
-
-/// Returns the address of a listener with the broker's id, if a client could not verify the broker without that.
-fn for_clients(server: &BrokerServer, addr: &Addr) -> Option<Addr> {
-    let config = server.config();
-    let listeners = config.server.listen.iter().filter(|it| it.scheme() == addr.scheme());
-    let mut options = listeners.map(Addr::options).chain(config.transports.get(addr.scheme()));
-    // The certificate of an authority proves a name, and its clients know that authority.
-    if config.server.certificates.is_some() || options.any(|it| it.get("cert").is_some()) {
-        return None;
-    }
-    // The registry of a client without options, which has a fresh key.
-    let credentials = SecretKey::generate().credentials();
-    let registry = Registry::linked().ok()?.with_credentials(credentials.into());
-    let transport = registry.transport(addr.scheme()).ok()?;
-    let dial = VerifiedDial::new(&transport, &Target::from(addr.clone())).ok()?;
-    (dial.target().expect != Expect::Any).then(|| addr.expecting(server.id()).ok())?
 }
 
 /// How long NATS clients have to leave after SIGUSR2. nats-server begins to close their conns after that time.

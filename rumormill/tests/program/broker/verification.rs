@@ -84,6 +84,13 @@ fn each_address_that_a_broker_prints_works_on_its_machine() {
                 assert_published(&addr, &[]);
             }
         }
+        let host = crate::program::node::daemon::DaemonCommand::new()
+            .args(&["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--admin", "off"])
+            .args(&["--set", "broker.listen=tls://10.0.0.1:0", "--set", "broker.open=true"])
+            .args(&["--set", "topics=orders"])
+            .start();
+        let line = host.wait_for_stderr(|line| line.starts_with("its broker listens on"));
+        assert_published(line.rsplit(' ').next().unwrap(), &[]);
     });
 }
 
