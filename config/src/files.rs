@@ -364,7 +364,7 @@ pub(super) fn check_permissions(path: &Path) -> Result<(), String> {
     match File::open(path).and_then(|file| other_account(&file)) {
         Ok(None) => Ok(()),
         Ok(Some(account)) => Err(format!(
-            "is open to {account}; run `icacls FILE /inheritance:r /grant:r %USERNAME%:F` on it, and remove other accounts"
+            "is open to {account}; in `cmd`, run `icacls FILE /inheritance:r /grant:r %USERNAME%:F`, remove other accounts, and change a foreign owner with `/setowner`"
         )),
         Err(error) => Err(format!("cannot be read: {error}")),
     }

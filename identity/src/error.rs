@@ -45,7 +45,7 @@ pub enum Error {
     },
     /// On Windows, another account owns the file or can access it, so the key in it is no secret.
     #[error(
-        "{path} is open to {account}; as its user, run `icacls {path} /inheritance:r /grant:r %USERNAME%:F` and remove other accounts, or make a new key if another user may have read it"
+        "{path} is open to {account}; in `cmd`, run `icacls \"{path}\" /inheritance:r /grant:r %USERNAME%:F`, remove other accounts, and change a foreign owner with `/setowner`; or make a new key if another user may have read it"
     )]
     OpenTo {
         /// The path of the file.
