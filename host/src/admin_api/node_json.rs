@@ -105,8 +105,8 @@ fn shard_counts((name, stats): (String, rumormill_shards::Stats)) -> (String, js
 
 #[cfg(feature = "typed")]
 fn singletons(node: &Node) -> BTreeMap<String, json::Singleton> {
-    let view = node.state().view();
-    let label = |id| match view.get(id).map(|member| member.name()) {
+    // Taking a view makes the members exchange their states, so a node without singletons must not do that.
+    let label = |id| match node.state().view().get(id).map(|member| member.name()) {
         None | Some("") => id.to_string(),
         Some(name) => name.into(),
     };

@@ -84,7 +84,7 @@ fn each_address_that_a_broker_prints_works_on_its_machine() {
                 assert_published(&addr, &[]);
             }
         }
-        let host = crate::program::node::daemon::DaemonCommand::new()
+        let host = DaemonCommand::new()
             .args(&["--cluster", "c", "--open", "--listen", "tcp://127.0.0.1:0", "--admin", "off"])
             .args(&["--set", "broker.listen=tls://10.0.0.1:0", "--set", "broker.open=true"])
             .args(&["--set", "topics=orders"])
