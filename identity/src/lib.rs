@@ -27,6 +27,8 @@
 //! other. Without it, nothing of TLS is compiled.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(hidden)]
+pub mod ml_kem;
 mod secret_key;
 mod signature;
 mod signed_message;

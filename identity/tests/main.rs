@@ -2,5 +2,6 @@
 
 mod certificate_files;
 mod key_files;
+mod ml_kem;
 mod signed_messages;
 mod tls;
