@@ -154,6 +154,7 @@ impl Loaded {
             reach: reach.policy(),
             signing: endpoint.signing,
             confidential: endpoint.confidential,
+            require_post_quantum: endpoint.require_post_quantum,
             max_message: endpoint.max_message,
             outbox: endpoint.outbox.or(default.outbox),
             inbox: endpoint.inbox.or(default.inbox),

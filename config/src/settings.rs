@@ -139,6 +139,8 @@ pub struct Endpoint {
     pub signing: Signing,
     /// Whether to refuse peers whose messages other machines could read; the default is not to.
     pub confidential: bool,
+    /// Whether to refuse peers without the post-quantum key exchange; the default is not to.
+    pub require_post_quantum: bool,
     /// The longest message in bytes, both ways; 10 MiB by default.
     pub max_message: usize,
     /// How much may be queued to one peer, in each class; 4,096 messages and 32 MiB by default.
@@ -283,6 +285,7 @@ impl Endpoint {
         Self {
             signing: default.signing,
             confidential: default.confidential,
+            require_post_quantum: default.require_post_quantum,
             max_message: default.max_message,
             outbox: Queue { messages: default.outbox.messages, bytes: None },
             inbox: Queue { messages: default.inbox.messages, bytes: None },

@@ -36,6 +36,9 @@ pub struct Config {
     /// transports that neither encrypt nor stay on this machine. With [`Signing::Always`], such
     /// transports are not used at all.
     pub confidential: bool,
+    /// Whether to refuse peers without the post-quantum key exchange: those of version 0.13, and those with
+    /// [`Signing::Always`].
+    pub require_post_quantum: bool,
     /// The length of the longest message in bytes, in both directions. Longer ones of a peer are dropped
     /// and counted.
     ///
@@ -106,6 +109,7 @@ impl Config {
             reach: DialPolicy::default(),
             signing: Signing::UnlessSecure,
             confidential: false,
+            require_post_quantum: false,
             max_message: 10 << 20,
             outbox: QueueLimits { messages: OUTBOX_MESSAGES, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },

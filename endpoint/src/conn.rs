@@ -10,7 +10,6 @@ mod handover;
 pub(crate) mod in_use;
 pub(crate) mod input_limiter;
 mod long_frames;
-mod partial_frames;
 mod read_ahead;
 pub(crate) mod read_loop;
 mod sender;

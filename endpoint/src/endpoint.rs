@@ -44,7 +44,7 @@ use crate::{
     accept::accept_conns,
     admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
     clock::{Clock, saturating_add},
-    config::Config,
+    config::{Config, Signing},
     conn::{in_use::InUse, run_connection},
     connect::policy::DialDenied,
     dial::connector::run_connector,
@@ -561,6 +561,9 @@ fn check(config: &Config) -> Result<(), Error> {
         }
         Config { admission: Admission::Nodes(nodes), .. } if **nodes == BTreeSet::new() => {
             problem("admission", "is an empty list; list the nodes of the cluster")
+        }
+        Config { require_post_quantum: true, signing: Signing::Always, .. } => {
+            problem("require_post_quantum", "needs session keys; do not sign always")
         }
         Config { max_conns: 0, .. } => problem("max_conns", "is 0; a node needs at least one conn"),
         Config { timeouts: Timeouts { dial, read, write }, .. }

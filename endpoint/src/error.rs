@@ -95,6 +95,11 @@ rumormill_primitives::readable_debug!(Error);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoPeer {
+    /// The node has no post-quantum key exchange, and this endpoint requires one.
+    #[error(
+        "it has no post-quantum key exchange, which endpoint.require_post_quantum demands; upgrade it to 0.14, and remove its endpoint.signing"
+    )]
+    Classical,
     /// The peer was removed during the handshake.
     #[error("it was forgotten meanwhile")]
     Forgotten,

@@ -35,12 +35,15 @@ impl Features {
     pub const IS_DEGRADED: Self = Self(1 << 20);
     /// The member says whether it has found its cluster.
     pub const CLUSTER_SEARCH: Self = Self(1 << 34);
+    /// The node adds ML-KEM-768 to the exchange of a session key.
+    pub const POST_QUANTUM: Self = Self(1 << 35);
     /// The features of version 0.13, which end with bit 33. A handshake refuses a peer that lacks one of them.
     ///
     /// Each offer of that version has them, whatever its options are. A record may have fewer.
     pub const REQUIRED: Self = Self(0x3_feef_efff);
     /// All features of this version.
-    pub const SUPPORTED: Self = Self::REQUIRED.union(Self::CLUSTER_SEARCH);
+    pub const SUPPORTED: Self =
+        Self::REQUIRED.union(Self::CLUSTER_SEARCH).union(Self::POST_QUANTUM);
     const KNOWN: Self = Self::SUPPORTED.union(Self::IS_CLIENT).union(Self::IS_DEGRADED);
 
     /// Whether the set has all of `other`.

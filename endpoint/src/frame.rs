@@ -7,6 +7,7 @@ pub mod encoded_payloads;
 pub mod fragment;
 pub(crate) mod message_batch;
 pub(crate) mod padding;
+pub(crate) mod partial_frames;
 pub mod piece;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};

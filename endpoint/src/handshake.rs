@@ -93,10 +93,10 @@ pub(crate) struct Established {
 pub(crate) struct LastFlight {
     /// The nonce of the dialer's Hello.
     pub(crate) hello: Nonce,
-    /// The frame that has authenticated the dialer.
+    /// The frame that has authenticated the dialer, or the first part of that message.
     pub(crate) confirm: Bytes,
-    /// The reply to that frame. If the frame arrives again, the reply got lost.
-    pub(crate) reply: Bytes,
+    /// The parts of the reply to it. If it arrives again, the reply got lost.
+    pub(crate) reply: Vec<Bytes>,
 }
 
 /// The result of a successful handshake.
@@ -129,8 +129,23 @@ impl Established {
 impl HandshakeConn<'_> {
     /// Checks whether frames that are signed and not encrypted may be exchanged.
     fn check_unencrypted(&self) -> HandshakeResult<()> {
+        if self.endpoint.config.require_post_quantum {
+            return Err(HandshakeError::Classical);
+        }
         if self.endpoint.config.confidential && self.is_readable() {
             return Err(HandshakeError::Unencrypted);
+        }
+        Ok(())
+    }
+
+    /// Checks that the peer with this offer is of a version that this node works with.
+    fn check_offer(&self, offer: Offer) -> HandshakeResult<()> {
+        if !offer.features.contains(Features::REQUIRED) {
+            return Err(HandshakeError::Outdated);
+        }
+        let is_hybrid = self.endpoint.unmasked(offer.features).contains(Features::POST_QUANTUM);
+        if self.endpoint.config.require_post_quantum && !is_hybrid {
+            return Err(HandshakeError::Classical);
         }
         Ok(())
     }
@@ -332,11 +347,6 @@ impl EndpointInner {
 /// Returns the length of the packets that a path has to carry, or large messages are lost.
 fn required_packet(info: &Info, writer: &AnyWriter) -> usize {
     writer.packet_range().map_or(info.caps.packet, |range| *range.start())
-}
-
-/// Checks that the peer with this offer is of a version that this one works with.
-fn check_offer(offer: Offer) -> HandshakeResult<()> {
-    if offer.features.contains(Features::REQUIRED) { Ok(()) } else { Err(HandshakeError::Outdated) }
 }
 
 fn check_expected(expected: Option<&Arc<Peer>>, node: NodeId) -> HandshakeResult<()> {

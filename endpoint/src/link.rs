@@ -390,7 +390,7 @@ fn ip_of(addr: &Addr) -> Option<IpAddr> {
 /// The longest time that a packet or a dial takes to arrive, except on the slowest networks.
 pub(crate) const MAX_NETWORK_DELAY: Duration = Duration::from_secs(2);
 /// The maximum number of queued handshake messages of a conn.
-const MAX_HANDSHAKE_MESSAGES: usize = 4;
+const MAX_HANDSHAKE_MESSAGES: usize = 8;
 
 /// A frame of this length fills a packet on the usual paths.
 pub(crate) const ETHERNET_MTU: usize = 1500;

@@ -6,6 +6,7 @@ mod floods;
 mod frames;
 mod handshakes;
 mod insecure_proofs;
+mod post_quantum;
 mod raw_peer;
 mod refusals;
 mod sequence;

@@ -21,6 +21,10 @@ pub struct Caps {
     pub end: End,
     /// Whether the transport encrypts, and authenticates at least one side to the other.
     pub secure: bool,
+    /// Whether two ends of this version always agree on their keys by a post-quantum exchange. Without that, an
+    /// endpoint encrypts its frames itself, even if the transport is [`secure`](Self::secure), and refuses plain ones. So
+    /// both ends of a conn have to report the same.
+    pub post_quantum: bool,
     /// Whether messages never leave this machine.
     pub local_only: bool,
     /// Whether the reader returns [`Cut`](crate::Error::Cut) if the peer disappears or drops its
@@ -43,6 +47,7 @@ impl Caps {
         packet: Self::MAX_MESSAGE,
         end: End::Half,
         secure: false,
+        post_quantum: false,
         local_only: false,
         tells_cuts: false,
     };
@@ -56,6 +61,7 @@ impl Caps {
         packet: 1200,
         end: End::None,
         secure: false,
+        post_quantum: false,
         local_only: false,
         tells_cuts: false,
     };

@@ -34,7 +34,8 @@ pub struct Info {
     /// The identity of the peer, if the transport verified it. It never rests on the peer's own
     /// claim.
     ///
-    /// On a [`secure`](Caps::secure) conn, [`PeerIdentity::Node`] switches the encryption of an endpoint off.
+    /// On a [`secure`](Caps::secure) conn, [`PeerIdentity::Node`] switches the encryption of an endpoint off, unless
+    /// only the endpoint's key is [post-quantum](Caps::post_quantum).
     /// Report it only for the key of the peer's node, on a conn that is encrypted from end to end, and on
     /// both of its sides.
     pub proof: Option<PeerIdentity>,

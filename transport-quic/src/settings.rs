@@ -160,7 +160,8 @@ impl Settings {
 }
 
 /// The capabilities of a conn with the default settings.
-pub(crate) const CAPS: Caps = Caps { secure: true, tells_cuts: true, ..Caps::STREAM };
+pub(crate) const CAPS: Caps =
+    Caps { secure: true, post_quantum: true, tells_cuts: true, ..Caps::STREAM };
 
 /// The options that have no field in [`Settings`], since a new field would break programs.
 #[derive(Clone, Copy, Debug, Default)]

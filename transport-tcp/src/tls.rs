@@ -67,7 +67,7 @@ pub type TlsConn = Conn<TlsReader, TlsWriter>;
 pub const FACTORY: Factory = Factory {
     scheme: "tls",
     provider: concat!(env!("CARGO_PKG_NAME"), " ", env!("CARGO_PKG_VERSION")),
-    caps: Caps { secure: true, tells_cuts: true, ..Caps::STREAM },
+    caps: Caps { secure: true, post_quantum: true, tells_cuts: true, ..Caps::STREAM },
     options: Settings::OPTIONS,
     build: |context| {
         let settings = Settings::default().with(&context.options)?;

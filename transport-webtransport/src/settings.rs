@@ -118,9 +118,10 @@ fn cert_hashes(options: &Options, key: &str) -> Result<Option<Option<CertHashes>
 }
 
 /// The capabilities of a conn with the default settings.
-pub(crate) const CAPS: Caps = Caps { tells_cuts: true, ..Caps::STREAM };
+pub(crate) const CAPS: Caps = Caps { post_quantum: true, tells_cuts: true, ..Caps::STREAM };
 /// The capabilities of a conn whose messages are datagrams. The session ends as a whole.
-const DATAGRAM_CAPS: Caps = Caps { end: End::Whole, tells_cuts: true, ..Caps::DATAGRAM };
+const DATAGRAM_CAPS: Caps =
+    Caps { end: End::Whole, post_quantum: true, tells_cuts: true, ..Caps::DATAGRAM };
 /// The longest datagram, in bytes: what fits into a packet of 1,200 bytes, which every path supports,
 /// with the longest headers.
 pub(crate) const MAX_DATAGRAM: usize = 1149;

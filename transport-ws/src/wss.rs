@@ -47,7 +47,7 @@ pub type WssConn = Conn<WsReader<ReadHalf, WriteHalf>, WsWriter<WriteHalf>>;
 pub const FACTORY: Factory = Factory {
     scheme: "wss",
     provider: concat!(env!("CARGO_PKG_NAME"), " ", env!("CARGO_PKG_VERSION")),
-    caps: Caps { secure: true, ..CAPS },
+    caps: Caps { secure: true, post_quantum: true, ..CAPS },
     options: Settings::OPTIONS,
     build: |context| {
         let settings = Settings::default().with(&context.options)?;

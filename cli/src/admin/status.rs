@@ -89,6 +89,13 @@ impl Page {
                 &format!("{} live ones cannot be reached; {hint}", self.style.number(count)),
             );
         }
+        if status.classical_peers > 0 {
+            let peers = self.counted(status.classical_peers, "peer");
+            self.push(
+                "classical",
+                &format!("{peers} without the post-quantum key exchange; upgrade to 0.14"),
+            );
+        }
         self.push_fallbacks(status);
         for incident in &status.incidents {
             let age = self.style.age(incident.age_seconds);

@@ -112,6 +112,7 @@ fn as_value(factory: &Factory) -> Value {
         "packet_bytes": caps.packet,
         "end": end_text(caps.end),
         "secure": caps.secure,
+        "post_quantum": caps.post_quantum,
         "local_only": caps.local_only,
         "tells_cuts": caps.tells_cuts,
         "options": options.iter().map(option_value).collect::<Value>(),

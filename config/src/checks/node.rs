@@ -219,6 +219,7 @@ impl Checks<'_, Draft> {
         self.check_dialled();
         self.check_schemes();
         self.check_confidential();
+        self.check_post_quantum();
         self.check_advertised();
         let listeners = self.listeners();
         self.check_listeners(listeners);
@@ -301,6 +302,17 @@ impl Checks<'_, Draft> {
             let value = Some(format!("\"{}\"", excerpt(&addrs[index].to_string())).into());
             let fault = Fault::Contradiction { problem: problem.into() };
             self.diagnostics.report(severity, &location, "listen", value, fault);
+        }
+    }
+
+    fn check_post_quantum(&mut self) {
+        let endpoint = &self.draft.endpoint;
+        if endpoint.require_post_quantum && endpoint.signing == Signing::Always {
+            let key = "endpoint.require_post_quantum";
+            let problem = "but endpoint.signing is \"always\", which leaves out the key exchange; remove one of them";
+            let (location, value) = (self.location_of(key), self.value_excerpt(key));
+            let fault = Fault::Contradiction { problem: problem.into() };
+            self.diagnostics.report(Severity::Error, &location, key, value, fault);
         }
     }
 

@@ -23,6 +23,8 @@ pub struct Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RefusalReason {
+    /// The node has no post-quantum key exchange, which the other one requires.
+    Classical,
     /// The node is not admitted.
     Denied(Denied),
     /// There is no room for another peer.
@@ -74,6 +76,7 @@ impl RefusalReason {
     /// What the operator of the refused node can do.
     pub(super) fn remedy(self) -> &'static str {
         match self {
+            Self::Classical => "upgrade it to 0.14, and remove its endpoint.signing",
             Self::Denied(Denied::Expired) => "have a new one issued",
             Self::Denied(Denied::Foreign | Denied::Malformed | Denied::NoTicket) => {
                 "give it the cluster's secret, or a ticket of the cluster's issuer"
@@ -107,6 +110,9 @@ impl fmt::Display for Refusal {
 impl fmt::Display for RefusalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Classical => f.write_str(
+                "it has no post-quantum key exchange, which endpoint.require_post_quantum demands",
+            ),
             Self::Denied(why) => why.fmt(f),
             Self::NoRoom => f.write_str("there is no room for another peer"),
             Self::OtherCluster => f.write_str("it is of another cluster"),
@@ -120,7 +126,7 @@ impl fmt::Display for RefusalReason {
 }
 
 /// The reasons with their numbers, which never change.
-const REASONS: [(u8, RefusalReason); 12] = [
+const REASONS: [(u8, RefusalReason); 13] = [
     (1, RefusalReason::Denied(Denied::Expired)),
     (2, RefusalReason::Denied(Denied::Foreign)),
     (3, RefusalReason::Denied(Denied::Malformed)),
@@ -133,6 +139,7 @@ const REASONS: [(u8, RefusalReason); 12] = [
     (10, RefusalReason::SameKey),
     (11, RefusalReason::Unencrypted),
     (12, RefusalReason::Outdated),
+    (13, RefusalReason::Classical),
 ];
 
 #[cfg(test)]

@@ -77,7 +77,9 @@ impl RefusalLog {
         };
         let details = match (why, clocks) {
             // That node cannot read the reason, so its own log has no remedy.
-            (RefusalReason::Outdated, _) => format!("; {}", why.remedy()),
+            (RefusalReason::Classical | RefusalReason::Outdated, _) => {
+                format!("; {}", why.remedy())
+            }
             (_, Some(clocks)) if why.is_date() => format!("; {clocks}"),
             _ => String::new(),
         };

@@ -9,6 +9,7 @@ use tokio::{runtime::Handle, time::Instant};
 use crate::{
     config::Signing,
     conn::{coop::FrameCost, read_ahead::Acked},
+    features::Features,
     frame::Lane,
     handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer},
     inbox::overflow::Reservation,
@@ -101,16 +102,23 @@ impl ConnContext {
             && self.info.proof == Some(PeerIdentity::Node(self.peer.node()))
     }
 
+    /// Whether the transport protects frames as well as the session key would, so that they are sent plain.
+    pub(crate) fn is_encrypted_by_transport(&self) -> bool {
+        let has_hybrid_key = self.offer.features.contains(Features::POST_QUANTUM);
+        self.is_authenticated_by_transport() && (self.info.caps.post_quantum || !has_hybrid_key)
+    }
+
     /// Whether frames of the peer that are not encrypted have to be signed; `None` if they are
     /// refused, because a genuine peer encrypts.
     pub(crate) fn unencrypted(&self) -> Option<Require> {
-        match (self.is_authenticated_by_transport(), &self.key) {
-            (true, Some(_)) => Some(Require::Nothing),
-            (false, Some(_)) => None,
-            (true, None) if self.shared.config.signing == Signing::UnlessSecure => {
-                Some(Require::Nothing)
-            }
-            (_, None) => Some(Require::Signature),
+        if self.key.is_some() {
+            return self.is_encrypted_by_transport().then_some(Require::Nothing);
+        }
+        let may_be_plain = self.shared.config.signing == Signing::UnlessSecure;
+        if may_be_plain && self.is_authenticated_by_transport() {
+            Some(Require::Nothing)
+        } else {
+            Some(Require::Signature)
         }
     }
 

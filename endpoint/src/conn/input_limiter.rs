@@ -41,11 +41,11 @@ impl InputLimiter {
     }
 
     /// Returns the reply to send again, if `whole` is the last frame of the handshake once more.
-    pub(crate) fn repeated_reply(&self, whole: &Bytes) -> Option<Bytes> {
+    pub(crate) fn repeated_reply(&self, whole: &Bytes) -> Option<&[Bytes]> {
         self.last_flight
             .as_ref()
             .filter(|last_flight| last_flight.confirm == *whole)
-            .map(|last_flight| last_flight.reply.clone())
+            .map(|last_flight| &last_flight.reply[..])
     }
 
     /// Whether a Hello is a late duplicate or a replay. The peer was active just now; if it has

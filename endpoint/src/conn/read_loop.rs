@@ -19,9 +19,8 @@ use crate::{
         context::{CloseReason, ConnContext},
         coop::CoopBudget,
         input_limiter::InputLimiter,
-        partial_frames::PartialFrames,
     },
-    frame::{Frame, Lane, piece::MAX_SHORT_MESSAGE},
+    frame::{Frame, Lane, partial_frames::PartialFrames, piece::MAX_SHORT_MESSAGE},
     handshake_message::{HandshakeMessage, StatelessReset},
     link::{ABORTED, OPEN, state::ConnState},
     opened_frame::OpenedFrame,
@@ -97,7 +96,7 @@ impl ConnContext {
                 self.join_fragments(&mut arrived, &mut partial_frames, now);
             }
             budget.consume(bytes).await;
-            if arrived.len() > 1 && !self.is_authenticated_by_transport() {
+            if arrived.len() > 1 && !self.is_encrypted_by_transport() {
                 decryption.memory.reserve(bytes.min(MAX_MEMORY));
             }
             for whole in arrived.drain(..) {
@@ -245,7 +244,11 @@ impl ConnContext {
             return self.on_opened(number, len, opened).await;
         }
         if let Some(reply) = input_limiter.repeated_reply(&whole) {
-            self.link.queue_handshake(reply);
+            reply.iter().for_each(|part| self.link.queue_handshake(part.clone()));
+            return Ok(());
+        }
+        // The rest of a confirmation that was repeated.
+        if self.is_lossy() && exchange::parts::is_share(&whole) {
             return Ok(());
         }
         if let Some(message) = HandshakeMessage::parse(&whole).map_err(|_| Rejected::Malformed)? {

@@ -240,7 +240,7 @@ impl<'a> FrameSender<'a> {
         if lane == Lane::Bulk {
             self.state.has_coalesced = messages[Class::Bulk as usize] > 1;
         }
-        let is_encrypted_by_transport = self.context.is_authenticated_by_transport();
+        let is_encrypted_by_transport = self.context.is_encrypted_by_transport();
         let mut encryption = None;
         let (counter, frame) = match self.sealing.as_ref().filter(|_| !is_encrypted_by_transport) {
             Some(key) => {

@@ -12,6 +12,14 @@ impl Endpoint {
         self.inner.peer(node)?.features()
     }
 
+    /// Returns how many of the live members and connected peers lack the post-quantum key exchange.
+    pub fn classical_peers(&self) -> usize {
+        let mut peers = self.inner.peers();
+        peers.retain(|peer| peer.is_live_member() || peer.live_session().is_some());
+        let features = peers.iter().filter_map(|peer| peer.features());
+        features.filter(|features| !features.contains(Features::POST_QUANTUM)).count()
+    }
+
     /// States [`Features::IS_CLIENT`] in all later handshakes.
     pub fn declare_client(&self) {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);

@@ -20,14 +20,16 @@ use crate::{
         turns::Turn,
     },
     error::Error,
-    frame::{Frame, fragment::is_fragment},
-    handshake::{goal::Goal, refusal_message::RefusalMessage},
-    handshake_message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce, offer::Offer},
+    frame::Frame,
+    handshake::{MIN_MAX_FRAME, goal::Goal, refusal_message::RefusalMessage},
+    handshake_message::{
+        HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims, offer::Offer,
+    },
     peer::route::health::Probe,
     seal::NodeSession,
     session::{
         EncryptedHead, Sequence,
-        exchange::{ExchangeError, KeyAnswer},
+        exchange::{ExchangeError, KeyAnswer, parts},
     },
     shared::inner::EndpointInner,
     stats::Rejected,
@@ -63,6 +65,10 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) has_passed_probe: bool,
     pub(crate) goal: Goal<'a>,
     pub(crate) began: Instant,
+    /// Joins the parts of long messages. A dialer that has shown no cookie gets none, since it takes memory.
+    joiner: Option<parts::Joiner>,
+    /// The length of the longest part that is sent.
+    max_part: usize,
     /// The bytes received so far.
     received_bytes: usize,
 }
@@ -91,6 +97,8 @@ pub(crate) enum HandshakeError {
     Forgotten,
     /// The maximum number of peers is known.
     NoRoom(Error),
+    /// The peer has no post-quantum key exchange, which this node requires.
+    Classical,
     /// The peer lacks a required feature.
     Outdated,
     /// The conn's frames would have no room for a piece.
@@ -149,8 +157,23 @@ impl<'a> HandshakeConn<'a> {
             has_passed_probe: false,
             goal: Goal::AnyRoute,
             began: Instant::now(),
+            joiner: None,
+            max_part: MAX_HANDSHAKE_MESSAGE,
             received_bytes: 0,
         }
+    }
+
+    /// Prepares for the long messages of a key exchange with a peer that has made these claims.
+    pub(super) fn begin_exchange(&mut self, claims: &PeerClaims) {
+        let max_frame = self.info.caps.max_message.min(claims.max_frame as usize);
+        // A peer with a lower limit is refused before it gets a part.
+        self.max_part = max_frame.clamp(MIN_MAX_FRAME, MAX_HANDSHAKE_MESSAGE);
+        self.joiner = Some(parts::Joiner::new(MAX_HANDSHAKE_BYTES));
+    }
+
+    /// Returns the parts in which a message is sent.
+    pub(super) fn parts(&self, message: Bytes) -> Vec<Bytes> {
+        parts::split(message, self.max_part)
     }
 
     /// Whether messages may get lost, be duplicated, or be forged by a third party.
@@ -236,12 +259,13 @@ impl<'a> HandshakeConn<'a> {
     }
 
     pub(crate) async fn send(&mut self, message: Bytes, deadline: Instant) -> HandshakeResult<()> {
-        let mut batch: Batch = [message].into_iter().collect();
-        match timeout_at(deadline, self.writer.send(&mut batch)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(self.ended_by(error)),
-            Err(_) => Err(HandshakeError::Silent),
+        // One write for each part, or a stream would put them into one large packet.
+        for part in self.parts(message) {
+            let mut batch: Batch = [part].into_iter().collect();
+            let sent = timeout_at(deadline, self.writer.send(&mut batch)).await;
+            sent.map_err(|_| HandshakeError::Silent)?.map_err(|error| self.ended_by(error))?;
         }
+        Ok(())
     }
 
     fn ended_by(&self, error: TransportError) -> HandshakeError {
@@ -258,7 +282,12 @@ impl<'a> HandshakeConn<'a> {
     /// Returns the next message that is no refusal of this node, unless the peer has sent too much.
     pub(crate) async fn next(&mut self, deadline: Instant) -> HandshakeResult<Bytes> {
         loop {
-            let whole = self.next_message(deadline).await?;
+            let part = self.next_message(deadline).await?;
+            let whole = match &mut self.joiner {
+                Some(joiner) => joiner.add(part, Instant::now()),
+                None => Some(part),
+            };
+            let Some(whole) = whole else { continue };
             match RefusalMessage::parse(&whole) {
                 Some(message @ RefusalMessage::Refused { nonce, .. }) if nonce == self.nonce => {
                     self.on_refusal(message, deadline).await?;
@@ -316,7 +345,7 @@ impl<'a> HandshakeConn<'a> {
     /// side's was.
     fn keep_frame(&mut self, whole: Bytes) {
         let is_encrypted = || matches!(EncryptedHead::parse(&whole), Ok(Some(_)));
-        if Frame::parse(whole.clone()).is_ok() || is_encrypted() || is_fragment(&whole) {
+        if Frame::parse(whole.clone()).is_ok() || is_encrypted() {
             self.early.push(whole);
         }
     }
@@ -337,6 +366,7 @@ impl<'a> HandshakeConn<'a> {
         let why = match error {
             HandshakeError::Denied(_, why) => RefusalReason::Denied(*why),
             HandshakeError::NoRoom(_) => RefusalReason::NoRoom,
+            HandshakeError::Classical => RefusalReason::Classical,
             HandshakeError::Outdated => RefusalReason::Outdated,
             HandshakeError::Unencrypted => RefusalReason::Unencrypted,
             HandshakeError::Rejected(Rejected::Cluster) => RefusalReason::OtherCluster,

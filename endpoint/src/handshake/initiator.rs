@@ -10,7 +10,7 @@ use tokio::{
 use tracing::{Instrument, debug, debug_span, trace};
 
 use super::{
-    Established, HandshakeData, check_expected, check_offer,
+    Established, HandshakeData, check_expected,
     conn::{Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     is_confirmed, offer_in,
 };
@@ -90,6 +90,7 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
         HandshakeError::ProbeLost => NoPeer::ProbeLost,
         HandshakeError::Tls => NoPeer::Tls,
         HandshakeError::Forgotten => NoPeer::Forgotten,
+        HandshakeError::Classical => NoPeer::Classical,
         HandshakeError::Outdated => NoPeer::Outdated,
         HandshakeError::SmallFrames => NoPeer::SmallFrames,
         HandshakeError::Unencrypted => NoPeer::Unencrypted,
@@ -177,7 +178,7 @@ impl HandshakeConn<'_> {
         let confirmed = Frame::parse(self.request_reply(confirm, deadline, is_reply).await?);
         let offer = confirmed.map_or(Offer::NONE, |frame| offer_in(&frame));
         // The listener expects frames, so it is not sent the reason.
-        check_offer(offer)
+        self.check_offer(offer)
             .inspect_err(|_| self.log_refusal(theirs.node, RefusalReason::Outdated, None))?;
         let (peer, session) = self.register_peer(session, expected, &reply.claim, None)?;
         self.on_offer(&session, offer);
@@ -213,10 +214,11 @@ impl HandshakeConn<'_> {
         self.claimed = Some(Claimed { party: theirs, nonce });
         let expires = self.check(claim)?;
         check_expected(expected, theirs.node)?;
-        check_offer(answer.offer())?;
+        self.check_offer(answer.offer())?;
         self.check_max_frame(claim)?;
         // From here on the listener expects a confirmation.
         self.claimed = None;
+        self.begin_exchange(claim);
         let mut _confirmation = None;
         if let Some(peer) = expected {
             // The timeout of a dial has no room for a further round trip on a long path.

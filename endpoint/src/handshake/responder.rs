@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, debug, debug_span, trace};
 
 use super::{
-    Established, HandshakeData, check_expected, check_offer, confirms,
+    Established, HandshakeData, check_expected, confirms,
     conn::{Claimed, HandshakeConn, HandshakeError, HandshakeResult, parse_message, rejected},
     offer_in,
     path_probe::{is_probe, number_of_probe},
@@ -117,7 +117,9 @@ async fn authenticate_dialer(
             endpoint.refusal_log.refused_by(&conn.info.remote, refusal, Instant::now());
             return None;
         }
-        HandshakeError::Denied(..) | HandshakeError::Outdated => Rejected::Denied,
+        HandshakeError::Classical | HandshakeError::Denied(..) | HandshakeError::Outdated => {
+            Rejected::Denied
+        }
         HandshakeError::SmallFrames => Rejected::Malformed,
         HandshakeError::Unencrypted => Rejected::Unsigned,
         HandshakeError::NoRoom(_) => Rejected::Crowded,
@@ -307,6 +309,7 @@ impl HandshakeConn<'_> {
                 known.as_deref(),
             );
             self.nonce = exchange.refusal_nonce();
+            self.begin_exchange(&hello.claim);
             return Ok((Some(exchange), answer));
         }
         self.check_unencrypted()?;
@@ -329,7 +332,7 @@ impl HandshakeConn<'_> {
             DialerProof::Frame(frame) => offer_in(frame),
             DialerProof::Exchange(confirmed, _) => confirmed.offer,
         };
-        check_offer(offer)?;
+        self.check_offer(offer)?;
         self.check_max_frame(&hello.claim)?;
         // A new session would count as a restart of the member, and end the calls to it.
         if offer.features.contains(Features::IS_CLIENT)
@@ -358,7 +361,10 @@ impl HandshakeConn<'_> {
         self.send(reply.clone(), deadline).await?;
         let peer_max = hello.claim.max_frame;
         let hello = hello.nonce;
-        let last_flight = self.is_lossy().then_some(LastFlight { hello, confirm, reply });
+        let last_flight = self.is_lossy().then(|| {
+            let confirm = self.parts(confirm).swap_remove(0);
+            LastFlight { hello, confirm, reply: self.parts(reply) }
+        });
         let dialer = peer.node();
         Ok(HandshakeData { peer, session, key, lane, dialer, peer_max, expires, last_flight })
     }

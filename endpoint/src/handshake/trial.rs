@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::{
-    check_offer,
     conn::{HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     datagram_probes::{Loss, Probes},
     initiator::{MAX_HELLOS, check_room, dial_error},
@@ -94,7 +93,7 @@ impl HandshakeConn<'_> {
             let sent = Instant::now();
             match self.send_hello(self.encode_hello(&hello), deadline, is_reply).await?.1 {
                 ListenerReply::Key(answer) => {
-                    check_offer(answer.offer())?;
+                    self.check_offer(answer.offer())?;
                     return Ok((answer.claim, sent.elapsed()));
                 }
                 ListenerReply::Message(HandshakeMessage::Answer(reply)) => {

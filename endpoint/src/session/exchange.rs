@@ -11,15 +11,25 @@
 //!
 //! A second mark asks the listener for its [features](crate::Features), and the dialer then states its
 //! own. Both are a part of the transcript.
+//!
+//! If both have [`Features::POST_QUANTUM`], the exchange is *hybrid*: the dialer adds an ML-KEM key to its
+//! confirmation, and the listener a ciphertext to its reply. The session key depends on both results. In this order,
+//! a conn with a known key costs nothing more, and a listener computes only for a dialer that has signed.
 
-use std::sync::Arc;
+pub mod parts;
+
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ring::{
     agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral},
-    rand::SystemRandom,
+    digest::{SHA256, digest},
+    rand::{SystemRandom, generate},
 };
-use rumormill_identity::{PublicKey, SIGNATURE_LEN, SecretKey, Side};
+use rumormill_identity::{
+    PublicKey, SIGNATURE_LEN, SecretKey, Side,
+    ml_kem::{DecapsulationKey, PUBLIC_KEY_LEN, encapsulate},
+};
 
 use super::{
     key::SessionKey,
@@ -27,6 +37,7 @@ use super::{
 };
 use crate::{
     clock::Moment,
+    features::Features,
     frame::{Lane, Malformed, Tag, VERSION, array},
     handshake_message::{Hello, MAX_HANDSHAKE_MESSAGE, Nonce, PeerClaims, offer::Offer},
     seal::Cluster,
@@ -79,7 +90,7 @@ pub fn is_marked(nonce: &Nonce) -> bool {
 
 /// Whether a message belongs to an exchange.
 pub(crate) fn is_message(whole: &[u8]) -> bool {
-    matches!(whole, [VERSION, KEY_ANSWER | CONFIRM | CONFIRMED, ..])
+    matches!(whole, [VERSION, KEY_ANSWER | CONFIRM | CONFIRMED | HYBRID_CONFIRMED, ..])
 }
 
 /// A private key for one exchange, with its public key.
@@ -164,9 +175,24 @@ fn said(cluster: &Cluster, hello: &Hello, answer: &[u8]) -> Vec<u8> {
     [&cluster.id()[..], &hello.core(), answer].concat()
 }
 
+fn has_ml_kem(offer: Offer) -> bool {
+    offer.features.contains(Features::POST_QUANTUM)
+}
+
+fn random<T: ring::rand::RandomlyConstructable>() -> T {
+    generate(&SystemRandom::new()).expect("the system has randomness").expose()
+}
+
 /// The result of an exchange, on one side.
 enum Agreed {
     New(Secrets, Cipher),
+    /// The secrets of X25519, and those of both exchanges once the listener has replied.
+    Hybrid {
+        classical: Secrets,
+        cipher: Cipher,
+        own: DecapsulationKey,
+        secrets: OnceLock<Secrets>,
+    },
     Known(Secrets, Arc<SessionKey>),
 }
 
@@ -174,12 +200,17 @@ impl Agreed {
     fn secrets(&self) -> &Secrets {
         match self {
             Self::New(secrets, _) | Self::Known(secrets, _) => secrets,
+            Self::Hybrid { secrets, .. } => {
+                secrets.get().expect("invariant: the exchange is confirmed")
+            }
         }
     }
 
     fn key(&self, side: Side, now: Moment) -> Arc<SessionKey> {
         match self {
-            Self::New(secrets, cipher) => Arc::new(SessionKey::new(secrets, *cipher, side, now)),
+            Self::New(_, cipher) | Self::Hybrid { cipher, .. } => {
+                Arc::new(SessionKey::new(self.secrets(), *cipher, side, now))
+            }
             Self::Known(_, key) => key.clone(),
         }
     }
@@ -203,6 +234,7 @@ impl DialerExchange {
         (key, listener): (&SecretKey, PublicKey),
         known: Option<Arc<SessionKey>>,
     ) -> Result<(Self, Bytes), ExchangeError> {
+        let is_hybrid = has_ml_kem(offer) && has_ml_kem(answer.offer());
         let offer = offer.encode();
         let said = said(cluster, hello, &answer.encode());
         if let Some(known) = known {
@@ -219,9 +251,17 @@ impl DialerExchange {
         };
         let own = Ephemeral::generate();
         let head = new_key_head(cipher, lane, &own.share, &offer);
-        let secrets = own.agree(&answer.share, transcript(&[&said, &head]))?;
-        let confirm = dialer_confirm(&head, &secrets, key);
-        Ok((Self { agreed: Agreed::New(secrets, cipher), listener }, confirm))
+        if !is_hybrid {
+            let secrets = own.agree(&answer.share, transcript(&[&said, &head]))?;
+            let confirm = dialer_confirm(&head, &secrets, key);
+            return Ok((Self { agreed: Agreed::New(secrets, cipher), listener }, confirm));
+        }
+        let (ml_kem, public_key) = DecapsulationKey::generate(random());
+        let head = hybrid_head(head, &public_key);
+        let classical = own.agree(&answer.share, transcript(&[&said, &head]))?;
+        let confirm = [&dialer_confirm(&head, &classical, key)[..], &public_key].concat();
+        let agreed = Agreed::Hybrid { classical, cipher, own: ml_kem, secrets: OnceLock::new() };
+        Ok((Self { agreed, listener }, confirm.into()))
     }
 
     /// Checks the message of a listener. Returns whether it completes the exchange; false if it is
@@ -230,24 +270,30 @@ impl DialerExchange {
     /// # Errors
     /// [`ExchangeError`].
     pub fn is_confirmed(&self, whole: &[u8]) -> Result<bool, ExchangeError> {
-        let Some(mut rest) = whole.strip_prefix(&[VERSION, CONFIRMED]) else { return Ok(false) };
-        let secrets = self.agreed.secrets();
-        let signature: &[u8] = match &self.agreed {
-            Agreed::Known(..) => &[],
-            Agreed::New(..) => {
-                let signature: [u8; SIGNATURE_LEN] = array(&mut rest)?;
-                if !self.listener.verifies_session(Side::Listener, secrets.transcript(), &signature)
-                {
-                    return Err(ExchangeError::Forged);
-                }
-                &whole[2..2 + SIGNATURE_LEN]
+        let is_hybrid = matches!(self.agreed, Agreed::Hybrid { .. });
+        let kind = if is_hybrid { HYBRID_CONFIRMED } else { CONFIRMED };
+        let Some(mut rest) = whole.strip_prefix(&[VERSION, kind]) else { return Ok(false) };
+        let is_genuine = match &self.agreed {
+            Agreed::Known(secrets, _) => secrets.proves(Side::Listener, &[], rest),
+            Agreed::New(secrets, _) => self.is_signed_and_proven(secrets, &array(&mut rest)?, rest),
+            Agreed::Hybrid { classical, own, secrets, .. } => {
+                let signature = array(&mut rest)?;
+                let (proof, ciphertext) = rest.split_last_chunk().ok_or(Malformed::Short)?;
+                let both = classical.with_ml_kem(ciphertext, &own.decapsulate(ciphertext));
+                self.is_signed_and_proven(&both, &signature, proof) && secrets.set(both).is_ok()
             }
         };
-        if secrets.proves(Side::Listener, signature, rest) {
-            Ok(true)
-        } else {
-            Err(ExchangeError::Forged)
-        }
+        if is_genuine { Ok(true) } else { Err(ExchangeError::Forged) }
+    }
+
+    fn is_signed_and_proven(
+        &self,
+        secrets: &Secrets,
+        signature: &[u8; SIGNATURE_LEN],
+        proof: &[u8],
+    ) -> bool {
+        self.listener.verifies_session(Side::Listener, secrets.transcript(), signature)
+            && secrets.proves(Side::Listener, signature, proof)
     }
 
     /// Returns the key. Call it once the exchange [is confirmed](Self::is_confirmed).
@@ -255,7 +301,7 @@ impl DialerExchange {
         self.agreed.key(Side::Dialer, now)
     }
 
-    /// The hash of the handshake, which no other conn has.
+    /// The hash of the handshake, which no other conn has. Call it once the exchange is confirmed.
     pub fn transcript(&self) -> &[u8; 32] {
         self.agreed.secrets().transcript()
     }
@@ -265,6 +311,7 @@ impl DialerExchange {
 pub struct ListenerExchange {
     said: Vec<u8>,
     refusal_nonce: Nonce,
+    has_ml_kem: bool,
     /// Serves a single exchange, so it is used only for a confirmation that the dialer has signed.
     own: Option<Ephemeral>,
     /// The result, which a forged proof must not destroy.
@@ -295,6 +342,7 @@ impl ListenerExchange {
         (claim, offer): (PeerClaims, Offer),
         known: Option<&SessionKey>,
     ) -> (Self, Bytes) {
+        let has_ml_kem = has_ml_kem(offer);
         let offer = offer.encode();
         let own = Ephemeral::generate();
         let nonce = hello.nonce;
@@ -304,7 +352,7 @@ impl ListenerExchange {
         let answer = KeyAnswer { claim, nonce, has_aes, known, share, offer }.encode();
         let said = said(cluster, hello, &answer);
         let refusal_nonce = refusal_nonce(&share);
-        (Self { said, refusal_nonce, own: Some(own), agreed: None }, answer)
+        (Self { said, refusal_nonce, has_ml_kem, own: Some(own), agreed: None }, answer)
     }
 
     /// The random number that a refusal of this side repeats.
@@ -327,16 +375,32 @@ impl ListenerExchange {
         let Some(mut rest) = whole.strip_prefix(&[VERSION, CONFIRM]) else { return Ok(None) };
         let [form, lane] = array(&mut rest)?;
         let lane = Lane::of(lane)?;
-        let cipher = match form {
-            KNOWN_KEY => return self.on_known_key(whole, lane, find).map(Some),
+        let cipher = match form & !HYBRID {
+            _ if form == KNOWN_KEY => return self.on_known_key(whole, lane, find).map(Some),
             AES_128_GCM => Cipher::Aes128Gcm,
             CHACHA20_POLY1305 => Cipher::ChaCha20Poly1305,
             _ => return Err(Malformed::Unknown.into()),
         };
         let share: Share = array(&mut rest)?;
         let offer = Offer::read(&mut rest)?;
+        let is_hybrid = form & HYBRID != 0;
+        // The offers alone decide, so that the features of a peer show what kind of key it has.
+        if is_hybrid != (self.has_ml_kem && has_ml_kem(offer)) {
+            return Err(ExchangeError::Forged);
+        }
+        let key_hash: Option<[u8; 32]> = is_hybrid.then(|| array(&mut rest)).transpose()?;
         let transcript = transcript(&[&self.said, &whole[..whole.len() - rest.len()]]);
         let signature: [u8; SIGNATURE_LEN] = array(&mut rest)?;
+        let (proof, public_key) = match key_hash {
+            Some(hash) => {
+                let (proof, public_key) = rest.split_last_chunk().ok_or(Malformed::Short)?;
+                if digest(&SHA256, public_key).as_ref() != hash {
+                    return Err(ExchangeError::Forged);
+                }
+                (proof, Some(public_key))
+            }
+            None => (rest, None),
+        };
         if !dialer.verifies_session(Side::Dialer, &transcript, &signature) {
             return Err(ExchangeError::Forged);
         }
@@ -344,10 +408,17 @@ impl ListenerExchange {
             self.agreed = Some((own.agree(&share, transcript)?, cipher));
         }
         let agreed = self.agreed.take_if(|(secrets, _)| {
-            *secrets.transcript() == transcript && secrets.proves(Side::Dialer, &signature, rest)
+            *secrets.transcript() == transcript && secrets.proves(Side::Dialer, &signature, proof)
         });
         let (secrets, cipher) = agreed.ok_or(ExchangeError::Forged)?;
-        let reply = listener_confirm(&secrets, key);
+        let (secrets, reply) = match public_key {
+            Some(public_key) => hybrid_confirm(&secrets, public_key, random(), key)?,
+            None => {
+                let reply = listener_confirm(&secrets, key);
+                (secrets, reply)
+            }
+        };
+        let transcript = *secrets.transcript();
         let key = Arc::new(SessionKey::new(&secrets, cipher, Side::Listener, now));
         Ok(Some(Confirmed { lane, key, reply, offer, transcript }))
     }
@@ -382,6 +453,13 @@ fn new_key_head(cipher: Cipher, lane: Lane, share: &Share, offer: &[u8]) -> Vec<
     [&[VERSION, CONFIRM, cipher, lane.byte()][..], share, offer].concat()
 }
 
+/// Turns that into the head of a hybrid confirmation. The ML-KEM key travels apart, so the head has its hash.
+fn hybrid_head(mut head: Vec<u8>, public_key: &[u8]) -> Vec<u8> {
+    head[FORM] |= HYBRID;
+    head.extend(digest(&SHA256, public_key).as_ref());
+    head
+}
+
 fn dialer_confirm(head: &[u8], secrets: &Secrets, key: &SecretKey) -> Bytes {
     let signature = key.sign_session(Side::Dialer, secrets.transcript());
     [head, &signature, &secrets.proof(Side::Dialer, &signature)].concat().into()
@@ -393,16 +471,38 @@ fn listener_confirm(secrets: &Secrets, key: &SecretKey) -> Bytes {
     [&[VERSION, CONFIRMED][..], &signature, &proof].concat().into()
 }
 
+/// Returns the secrets of a hybrid exchange, and the listener's reply with its ciphertext.
+fn hybrid_confirm(
+    classical: &Secrets,
+    public_key: &[u8; PUBLIC_KEY_LEN],
+    random: [u8; 32],
+    key: &SecretKey,
+) -> Result<(Secrets, Bytes), ExchangeError> {
+    let (ciphertext, shared) = encapsulate(public_key, random).ok_or(ExchangeError::Forged)?;
+    let secrets = classical.with_ml_kem(&ciphertext, &shared);
+    let mut reply = [&listener_confirm(&secrets, key)[..], &ciphertext].concat();
+    reply[1] = HYBRID_CONFIRMED;
+    Ok((secrets, reply.into()))
+}
+
 /// The end of a marked number.
 const MARK: [u8; 4] = *b"rmk1";
 const KEY_ANSWER: u8 = 7;
 const CONFIRM: u8 = 8;
 const CONFIRMED: u8 = 9;
+const HYBRID_CONFIRMED: u8 = 11;
+const ML_KEM_SHARE: u8 = 12;
+/// The position of the byte in a confirmation that names its cipher, or a known key.
+const FORM: usize = 2;
+/// The flag in that byte for a confirmation that ends with an ML-KEM key.
+const HYBRID: u8 = 0x80;
 const KNOWN_KEY: u8 = 0;
 const AES_128_GCM: u8 = 1;
 const CHACHA20_POLY1305: u8 = 2;
 /// The length of a confirmation before its key or tag.
 const CONFIRM_HEAD: usize = 4;
 
+#[cfg(test)]
+mod hybrid_tests;
 #[cfg(test)]
 mod tests;

@@ -56,6 +56,12 @@ impl Secrets {
         Self { key: salt.extract(shared), transcript }
     }
 
+    /// Returns the secrets of a hybrid exchange. An attacker needs both these secrets and that of ML-KEM for them.
+    pub(super) fn with_ml_kem(&self, ciphertext: &[u8], shared: &[u8; 32]) -> Self {
+        let both = [*shared, self.expand(b"rumormill 1 hybrid")];
+        Self::new(both.as_flattened(), transcript(&[b"hybrid", &self.transcript, ciphertext]))
+    }
+
     pub(super) fn transcript(&self) -> &[u8; 32] {
         &self.transcript
     }

@@ -1,9 +1,9 @@
-//! Tests of a plug-in that proves node ids, and does not encrypt.
+//! Tests of plug-ins that prove node ids, and do not encrypt as well as an endpoint.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes};
+use rumormill_endpoint::{Class, Config, Endpoint, Features, Inboxes, Rejected};
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::Registry;
 use rumormill_testkit::soon;
@@ -13,12 +13,18 @@ use rumormill_transport_api::{
 };
 use rumormill_transport_mem::Network;
 
-use crate::hostile::{STREAM, addr, config, key, registry};
+use crate::hostile::{STREAM, addr, config, key, registry, timeout, until};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Confidential,
     Default,
+    /// The plug-in claims to encrypt, with a classical key exchange.
+    Secure,
+    /// The same, and the endpoint speaks as the last release.
+    SecureAndOld,
+    /// The plug-in claims to encrypt, with a post-quantum key exchange.
+    PostQuantum,
     /// Its side of the plug-in reports no proof.
     WithoutProof,
 }
@@ -39,7 +45,9 @@ impl PlugIn {
     fn wrap(&self, conn: AnyConn) -> Conn<Recorder, AnyWriter> {
         let Conn { mut info, reader, writer } = conn;
         info.proof = (self.kind != Kind::WithoutProof).then_some(PeerIdentity::Node(self.peer));
-        info.caps.secure = false;
+        info.caps.secure =
+            matches!(self.kind, Kind::Secure | Kind::SecureAndOld | Kind::PostQuantum);
+        info.caps.post_quantum = self.kind == Kind::PostQuantum;
         info.caps.local_only = false;
         Conn { info, reader: Recorder(reader, self.wire.clone()), writer }
     }
@@ -107,7 +115,12 @@ impl Pair {
             let registry = Registry::of([FACTORY]).expect("one scheme");
             registry.configure("mem", context).expect("it is not built");
             let config = Config { confidential: kind == Kind::Confidential, ..config() };
-            Endpoint::start(registry.into(), key(own), config).expect("a good config")
+            let started =
+                Endpoint::start(registry.into(), key(own), config).expect("a good config");
+            if kind == Kind::SecureAndOld {
+                started.0.mask_features(Features::REQUIRED);
+            }
+            started
         };
         let dialer = start(dialer, 1, 2);
         let listener = start(listener, 2, 1);
@@ -144,6 +157,33 @@ async fn a_peer_that_sees_no_proof_encrypts_too() {
         assert!(!pair.is_readable(QUESTION));
         assert_eq!(pair.listener.0.peer_features(pair.dialer.0.node()), Some(Features::SUPPORTED));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn frames_are_plain_only_if_the_transport_is_as_strong_as_the_session_key() {
+    use Kind::{PostQuantum, Secure, SecureAndOld};
+    for (kinds, is_plain) in
+        [([Secure; 2], false), ([PostQuantum; 2], true), ([Secure, SecureAndOld], true)]
+    {
+        let mut pair = Pair::start(kinds[0], kinds[1]).await;
+        assert_eq!(soon(pair.listener.1.bulk.recv()).await.expect("a message").bytes, QUESTION);
+        pair.listener.0.send(pair.dialer.0.node(), Class::Bulk, REPLY).expect("room");
+        assert_eq!(soon(pair.dialer.1.bulk.recv()).await.expect("a message").bytes, REPLY);
+        assert_eq!(
+            [QUESTION, REPLY].map(|text| pair.is_readable(text)),
+            [is_plain; 2],
+            "{kinds:?}"
+        );
+    }
+}
+
+/// An attacker that has broken the classical exchange of the transport could send such frames.
+#[tokio::test(start_paused = true)]
+async fn plain_frames_are_refused_over_a_transport_that_is_weaker_than_the_session_key() {
+    let mut pair = Pair::start(Kind::PostQuantum, Kind::Secure).await;
+    let is_refused = || pair.listener.0.snapshot().rejected(Rejected::Unsigned) > 0;
+    until(is_refused, || pair.listener.0.snapshot()).await;
+    assert_eq!(timeout(pair.listener.1.bulk.recv()).await.map(drop), None);
 }
 
 const FACTORY: Factory = Factory {

@@ -54,6 +54,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         degraded: count_degraded(node, &others),
         incidents: incidents.iter().map(|(it, age)| json::Incident::new(it, *age)).collect(),
         unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
+        classical_peers: node.endpoint().classical_peers() as u64,
         fallbacks: fallbacks(node, &others),
         messages,
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),

@@ -52,6 +52,9 @@ pub struct Status {
     pub incidents: Vec<Incident>,
     /// The number of live members that the node cannot reach.
     pub unreachable: u64,
+    /// The number of live members and connected peers that lack the post-quantum key exchange. The field is missing if it is 0.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub classical_peers: u64,
     /// The live members on a fallback, by the transport that has failed, and the relayed ones under `relay`. The
     /// field is missing if there are none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

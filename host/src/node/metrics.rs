@@ -1,5 +1,6 @@
 //! The page of a node's metrics, and the reference of all metrics.
 
+use rumormill_endpoint::Endpoint;
 use rumormill_node::Followers;
 
 use super::{
@@ -17,6 +18,7 @@ pub fn metrics_reference() -> String {
         HEAD,
         &reference_rows(NODE),
         &reference_rows(POOL),
+        &reference_rows(KEY_EXCHANGE),
         &reference_rows(HEALTH),
         &reference_rows(BROADCAST),
         &reference_rows(GAPS),
@@ -56,6 +58,7 @@ pub(super) fn node_page(node: &Node) -> String {
     let shards = String::new();
     operator.metrics().prometheus()
         + &page(POOL, node.endpoint().pool())
+        + &page(KEY_EXCHANGE, node.endpoint())
         + &page(HEALTH, &Health::of(node))
         + &page(BROADCAST, &node.0.core.gossip.counters())
         + &page(GAPS, node.gossip())
@@ -65,6 +68,11 @@ pub(super) fn node_page(node: &Node) -> String {
         + &shards
         + &admission.page()
 }
+
+const KEY_EXCHANGE: &[Family<Endpoint>] = families! { |endpoint|
+    /// Live members and connected peers that lack the post-quantum key exchange, as those of version 0.13 do.
+    Gauge "rumormill_classical_peers" => endpoint.classical_peers();
+};
 
 const CLIENTS: &[Family<Followers>] = families! { |followers|
     /// Clients that follow the members through this node; the limit is a quarter of endpoint.max_conns.

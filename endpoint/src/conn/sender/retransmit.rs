@@ -129,7 +129,7 @@ impl FrameSender<'_> {
         }
         let bytes = match &self.sealing {
             // The transport of its first conn may have encrypted the frame, or a key that the peer lacks.
-            Some(key) if !(self.context.is_authenticated_by_transport() && frame.is_plain()) => {
+            Some(key) if !(self.context.is_encrypted_by_transport() && frame.is_plain()) => {
                 frame.encrypt(key, &mut self.state.sequence)
             }
             _ => frame.bytes.clone(),

@@ -14,28 +14,28 @@ use crate::{
     session::Sequence,
 };
 
-fn key(seed: u8) -> SecretKey {
+pub(super) fn key(seed: u8) -> SecretKey {
     SecretKey::from_bytes(&[seed; 32])
 }
 
-fn public(seed: u8) -> PublicKey {
+pub(super) fn public(seed: u8) -> PublicKey {
     PublicKey::of(key(seed).node()).expect("a key")
 }
 
-fn claim(seed: u8, session: u64) -> PeerClaims {
+pub(super) fn claim(seed: u8, session: u64) -> PeerClaims {
     let party = NodeSession { node: key(seed).node(), session };
     let cluster = Cluster::named("test").mark();
     PeerClaims { cluster, party, max_frame: 65_507, ticket: Bytes::new() }
 }
 
-fn hello() -> Hello {
+pub(super) fn hello() -> Hello {
     let mut nonce = [3; 16];
     mark(&mut nonce);
     ask_for_offer(&mut nonce);
     Hello { claim: claim(1, 11), nonce, cookie: None }
 }
 
-fn now() -> Moment {
+pub(super) fn now() -> Moment {
     Moment { monotonic: Instant::now(), unix: Duration::from_secs(1_000_000) }
 }
 
@@ -195,27 +195,28 @@ fn an_answer_is_not_longer_than_a_padded_hello() {
     assert_eq!(KeyAnswer::parse(&answer).unwrap().unwrap().encode(), answer);
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").expect("strings take everything");
         text
     })
 }
 
-fn unhex(text: &str) -> [u8; 32] {
+pub(super) fn unhex(text: &str) -> [u8; 32] {
     let byte = |index| u8::from_str_radix(&text[2 * index..2 * index + 2], 16);
     std::array::from_fn(|index| byte(index).expect("hexadecimal"))
 }
 
-/// The X25519 keys are those of the private keys 06 × 32 and 07 × 32, and their shared secret.
+/// The X25519 keys of the private keys 06 × 32 and 07 × 32, and their shared secret.
+pub(super) const X25519_VECTORS: [&str; 3] = [
+    "f5b2d6e60f9477e310c2982daaa6c9136c108a1777c5947e448fa37d68174557",
+    "13be4feaeaf204c7fd3358fc9c00721881d174278128227ec674f37f7fe97b6d",
+    "381bd93f9b6b6b93153a30238f27114ee1aa9c5a950504f1b0513087555d1003",
+];
+
 #[tokio::test]
 async fn the_documented_vectors_are_current() {
-    let [dialer, listener, shared] = [
-        "f5b2d6e60f9477e310c2982daaa6c9136c108a1777c5947e448fa37d68174557",
-        "13be4feaeaf204c7fd3358fc9c00721881d174278128227ec674f37f7fe97b6d",
-        "381bd93f9b6b6b93153a30238f27114ee1aa9c5a950504f1b0513087555d1003",
-    ]
-    .map(unhex);
+    let [dialer, listener, shared] = X25519_VECTORS.map(unhex);
     let hello = hello();
     let mut rows = format!("marked Hello: {}\n", hex(&hello.core()));
     for (cipher, prefix) in [(Cipher::ChaCha20Poly1305, ""), (Cipher::Aes128Gcm, "AES ")] {
@@ -280,6 +281,7 @@ fn vectors_with_a_known_key(secrets: &Secrets, cipher: Cipher, share: Share) -> 
     let listener = ListenerExchange {
         said: said(&cluster, &hello, &answer.encode()),
         refusal_nonce: answer.refusal_nonce(),
+        has_ml_kem: false,
         own: None,
         agreed: None,
     };

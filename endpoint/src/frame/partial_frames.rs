@@ -11,7 +11,7 @@ use crate::frame::{Malformed, fragment::Fragment};
 
 /// The frames of a conn of which some fragments have arrived. Those of a retransmit fill the gaps.
 #[derive(Debug)]
-pub(super) struct PartialFrames {
+pub(crate) struct PartialFrames {
     max_frame: usize,
     /// The one that has grown last is at the end.
     frames: VecDeque<PartialFrame>,
@@ -27,12 +27,12 @@ struct PartialFrame {
 }
 
 impl PartialFrames {
-    pub(super) fn new(max_frame: usize) -> Self {
+    pub(crate) fn new(max_frame: usize) -> Self {
         Self { max_frame, frames: VecDeque::new() }
     }
 
     /// Returns the frame that a datagram completes, or the datagram itself if it is no fragment.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         datagram: Bytes,
         now: Instant,
@@ -61,7 +61,7 @@ impl PartialFrames {
     }
 
     /// Discards the frames that are not sent again any more.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.frames.retain(|frame| now - frame.grown_at < FRAGMENT_TIMEOUT);
     }
 }
