@@ -24,7 +24,8 @@
 //!
 //! The feature `tls` adds what transports that encrypt need: credentials from the files of a
 //! certificate authority, and the module `tls`, by which both sides of a handshake verify each
-//! other. Without it, nothing of TLS is compiled.
+//! other. Without it, nothing of TLS is compiled. It needs one of the features `ring`, which is the default,
+//! and `aws-lc-rs`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc(hidden)]

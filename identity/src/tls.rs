@@ -4,7 +4,8 @@
 //! certificate is self-signed, and its key is the peer's node id. With authorities, one of them
 //! must have issued the certificate, for a name.
 //!
-//! There is one cryptography provider, [`provider`], which is passed explicitly everywhere.
+//! There is one cryptography provider, [`provider()`], which is passed explicitly everywhere. The key
+//! exchange is X25519MLKEM768 whenever the peer has it.
 //!
 //! Both sides keep sessions in memory, so there is no ticket key to rotate or to leak.
 
@@ -16,11 +17,14 @@ mod dates;
 mod dtls_credentials;
 mod ecdsa_certificate;
 mod error;
+#[cfg(feature = "ring")]
+mod hybrid_group;
 mod live_credentials;
 mod live_dtls_credentials;
 mod named_server;
 mod node_endorsement;
 mod node_verifier;
+mod provider;
 mod server_name;
 mod session_certificate;
 mod web_verifier;
@@ -31,9 +35,8 @@ use rumormill_transport_api::{
     Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
 };
 use rustls::{
-    CipherSuite, ClientConfig, NamedGroup, RootCertStore, ServerConfig,
+    ClientConfig, RootCertStore, ServerConfig,
     client::{Resumption, WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
     server::{
         ResolvesServerCert, ServerSessionMemoryCache, StoresServerSessions, WebPkiClientVerifier,
@@ -64,35 +67,17 @@ pub use named_server::NamedServer;
 #[doc(hidden)]
 pub use node_endorsement::endorser_of;
 #[doc(hidden)]
+pub use provider::listener_provider;
+pub use provider::provider;
+#[doc(hidden)]
 pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;
 
 use self::{
     authority_verifier::{AuthorityVerifier, DialerVerifier},
     node_verifier::NodeVerifier,
+    provider::BothKeyShares,
 };
-
-/// The cryptography provider: ring. docs/internals/decisions.md has the reasons for the choice.
-///
-/// It prefers AES-128 with SHA-256, which is as strong as the keys of nodes. A handshake hashes much,
-/// and SHA-384 takes longer. Dialers prefer X25519 to P-384 for the same reasons.
-pub fn provider() -> Arc<CryptoProvider> {
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see the decisions")]
-    let mut provider = rustls::crypto::ring::default_provider();
-    let preferred = CipherSuite::TLS13_AES_128_GCM_SHA256;
-    provider.cipher_suites.sort_by_key(|suite| suite.suite() != preferred);
-    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
-    Arc::new(provider)
-}
-
-/// The [`provider`] without the key exchange P-384, for listeners that nodes dial. A server of rustls
-/// chooses that one whenever both sides have it, even at the cost of a round trip.
-#[doc(hidden)]
-pub fn listener_provider() -> Arc<CryptoProvider> {
-    let mut provider = provider();
-    Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-    provider
-}
 
 /// The TLS configuration of a node, for dialing and accepting.
 ///
@@ -323,6 +308,7 @@ fn client(credentials: &Credentials) -> Result<ClientConfig> {
         .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(Arc::new(certified(credentials)?));
     client.enable_sni = Trust::of(credentials) == Trust::Names;
+    client.kx_selector = &BothKeyShares;
     Ok(client)
 }
 

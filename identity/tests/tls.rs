@@ -2,6 +2,8 @@
 
 #![cfg(feature = "tls")]
 
+mod key_exchange;
+
 use std::{sync::Arc, time::Duration};
 
 use rcgen::{CertificateParams, KeyPair};
@@ -505,7 +507,7 @@ fn dialers_with_an_invalid_certificate_learn_the_reason() {
 #[test]
 fn nodes_choose_the_fast_algorithms_without_a_retry() {
     let client = handshake(&node(1), &node(2), Expect::Node(key(2).node())).client;
-    assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+    assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519MLKEM768);
     let suite = client.negotiated_cipher_suite().unwrap().suite();
     assert_eq!(suite, CipherSuite::TLS13_AES_128_GCM_SHA256);
     assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));

@@ -205,8 +205,8 @@
 //!
 //! # Features
 //!
-//! Each transport is a cargo feature, and so is each layer. All but `compression`, `dtls` and `testing` are on by
-//! default, and a feature that is off is not compiled.
+//! Each transport is a cargo feature, and so is each layer. All but `aws-lc-rs`, `compression`, `dtls` and
+//! `testing` are on by default, and a feature that is off is not compiled.
 //!
 //! | feature | adds |
 //! |---|---|
@@ -219,6 +219,7 @@
 //! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
 //! | `admin` | the admin API of nodes and brokers, and its client |
 //! | `keys`, `identity` | the module `identity`: keys of nodes; certificates, too |
+//! | `ring`, `aws-lc-rs` | the provider of rustls; a build with TLS, QUIC or certificates needs one, and uses ring if both are on |
 //! | `stream`, `serde` | `Stream` for messages, events and subscriptions; serde for [`NodeId`] and [`Addr`], which `typed` includes |
 //! | `cli`, `demo` | the program `rumormill`; its command `demo` |
 //!

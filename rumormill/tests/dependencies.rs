@@ -36,13 +36,36 @@ fn crates_are_compiled_in_one_version() {
 
 #[test]
 fn tls_and_quic_share_one_rustls_and_one_provider() {
-    for features in ["tls", "quic", "cli,mem,quic,tcp,tls,udp,unix"] {
+    for features in ["ring,tls", "quic,ring", "cli,mem,quic,ring,tcp,tls,udp,unix"] {
         let packages = packages(features);
         let count = |name: &str| packages.iter().filter(|package| package.name == name).count();
         assert_eq!((count("rustls"), count("ring")), (1, 1), "{features}: {packages:?}");
         let others = packages.iter().filter(|p| p.name.starts_with("aws-lc")).count();
         assert_eq!(others, 0, "{features}: {packages:?}");
     }
+}
+
+/// With both, a program's own `ClientConfig::builder()` panics.
+#[test]
+fn each_provider_is_the_only_one_of_rustls_and_quinn() {
+    // That source is the only user of TLS without the feature `identity`.
+    for features in [WITH_TLS, "discover-kubernetes"] {
+        for provider in PROVIDERS {
+            assert_eq!(providers(&format!("{features},{provider}")), [provider], "{features}");
+        }
+    }
+    assert_eq!(providers(WITH_TLS), [""; 0]);
+    assert_eq!(providers("default"), ["ring"]);
+}
+
+#[test]
+fn a_provider_alone_brings_nothing() {
+    assert_eq!(packages("aws-lc-rs,node,ring,tcp"), packages("node,tcp"));
+}
+
+#[test]
+fn the_tests_of_the_workspace_do_not_compile_aws_lc() {
+    assert!(!tree(&["--workspace", "--edges", "all"]).contains("aws-lc"));
 }
 
 #[test]
@@ -93,6 +116,19 @@ fn packages(features: &str) -> BTreeSet<Package> {
     packages
 }
 
+/// Returns the providers that a build with these features turns on in the crates for TLS and QUIC.
+fn providers(features: &str) -> Vec<&'static str> {
+    let options = ["--no-default-features", "--features", features, "--edges", "normal"];
+    let tree = tree(&[&options[..], &["--format", "{lib} {f}"]].concat());
+    let mut found = BTreeSet::new();
+    for (name, features) in tree.lines().filter_map(|line| line.split_once(' ')) {
+        if ["quinn", "quinn_proto", "rustls", "tokio_rustls", "webpki"].contains(&name) {
+            found.extend(PROVIDERS.into_iter().filter(|provider| features.contains(provider)));
+        }
+    }
+    found.into_iter().collect()
+}
+
 /// Returns what `cargo tree` prints for this crate with these options.
 fn tree(options: &[&str]) -> String {
     let mut cargo = Command::new(env!("CARGO"));
@@ -114,6 +150,9 @@ fn has_word(package: &Package, words: &[&str]) -> bool {
     !is_exempt && package.name.split(['-', '_']).any(|word| words.contains(&word))
 }
 
+const PROVIDERS: [&str; 2] = ["aws-lc-rs", "ring"];
+/// The features that need a provider.
+const WITH_TLS: &str = "discover-kubernetes,dtls,identity,nats-tls,quic,tls,wss,wt";
 /// Words in the names of crates for TLS, QUIC and certificates.
 const WORDS_OF_TLS: &[&str] = &[
     "aws", "openssl", "pki", "quic", "quinn", "rcgen", "rustls", "tls", "webpki", "x509", "yasna",

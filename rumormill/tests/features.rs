@@ -77,6 +77,7 @@ const OTHER_SYSTEM: &str = if cfg!(unix) { "pipe" } else { "unix" };
 const LAYERS: &[&str] = &[
     "default",
     "admin",
+    "aws-lc-rs",
     "broker",
     "cli",
     "compression",
@@ -88,6 +89,7 @@ const LAYERS: &[&str] = &[
     "nats",
     "nats-tls",
     "node",
+    "ring",
     "serde",
     "stream",
     "testing",

@@ -57,6 +57,7 @@ mod started_programs;
 mod state;
 mod streams;
 mod testing;
+mod tls_groups;
 mod topic_restarts;
 mod topics;
 mod transport_options;

@@ -20,6 +20,23 @@ fn packets_follow_their_path() {
     });
 }
 
+/// The first flights of TLS are longer than a packet.
+#[test]
+fn handshakes_of_tls_pass_a_narrow_path() {
+    in_namespaces(NETWORK, || {
+        set_limit(1280);
+        for listen in ["tls://127.0.0.1:0", "tls://[::1]:0", "wss://127.0.0.1:0"] {
+            Runtime::new().unwrap().block_on(async {
+                let secret = Secret::generate();
+                let server = start(listen, secret.clone(), None).await;
+                let client = start(listen, secret, Some(&server)).await;
+                call(&client, &server, 200, 1).await;
+                call(&client, &server, 5000, 1).await;
+            });
+        }
+    });
+}
+
 async fn check(listen: &str) {
     set_limit(1450);
     let secret = Secret::generate();

@@ -40,6 +40,7 @@
 //! Tested with the client and server of OpenSSL 3.0, which speak DTLS 1.2. DTLS 1.3 has been tested between
 //! rumormill's own peers only. A client must send its ClientHello in one datagram, offer a key for X25519,
 //! P-256 or P-384 in it, and, with DTLS 1.2, ChaCha20-Poly1305.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;
 mod listener;

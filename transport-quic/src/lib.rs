@@ -114,6 +114,7 @@
 //!
 //! A short write that follows a read on its connection is encrypted and sent by the task that writes,
 //! so requests and replies pass fewer tasks. Other writes only queue their bytes, and share packets.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;
 mod listener;

@@ -8,6 +8,7 @@ mod bounds;
 mod close;
 mod early;
 mod flood;
+mod large_hello;
 mod many_peers;
 mod names;
 mod network_faults;

@@ -46,14 +46,13 @@ pub use settings::Settings;
 use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_identity::tls::Sessions;
-use rumormill_tcp_socket::ProxyProtocol;
+use rumormill_tcp_socket::{ProxyProtocol, tls::TlsSocket};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
     EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result,
     Target, Transport, VerifiedDial, inventory,
 };
 use rustls::ServerConfig;
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
 /// The half of a TLS conn that receives.
@@ -138,7 +137,7 @@ impl Tls {
 
 /// Returns the conn over a TLS stream.
 fn conn(
-    tls: impl Into<TlsStream<TcpStream>>,
+    tls: impl Into<TlsStream<TlsSocket>>,
     info: Info,
     settings: &Settings,
     event_loop: Option<EventLoop>,

@@ -51,6 +51,7 @@
 //!
 //! Dials share one socket per address family. A redial opens another one only if its address has used all
 //! that are open within the last three minutes.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;
 mod incoming;

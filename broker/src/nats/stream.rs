@@ -89,7 +89,7 @@ mod tls {
 
         pub(in crate::nats) async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
             let config = self.0.get().config().clone();
-            let tls = tokio_rustls::TlsAcceptor::from(config).accept(stream).await?;
+            let tls = tokio_rustls::TlsAcceptor::from(config).accept(stream.into()).await?;
             let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
             let proof = NamedServer::client_identity(chain);
             let certificate =

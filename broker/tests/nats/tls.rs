@@ -13,7 +13,7 @@ use tokio::{
 use tokio_rustls::{
     TlsConnector,
     rustls::{
-        ClientConfig, RootCertStore, SupportedProtocolVersion,
+        ClientConfig, NamedGroup, RootCertStore, SupportedProtocolVersion,
         pki_types::PrivateKeyDer,
         version::{TLS12, TLS13},
     },
@@ -74,6 +74,8 @@ impl TlsBroker {
         let name = "localhost".try_into().expect("a name");
         let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
         let Ok(mut tls) = soon(connecting).await else { return String::new() };
+        let group = tls.get_ref().1.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!(group == Some(NamedGroup::X25519MLKEM768), *version == TLS13);
         drop(tls.write_all(text.as_bytes()).await);
         soon(BufReader::new(tls).lines().next_line()).await.ok().flatten().unwrap_or_default()
     }

@@ -5,7 +5,8 @@ use std::{fmt, sync::Arc};
 use rumormill_transport_api::{Error, Result};
 use rustls::{CertificateError, OtherError, pki_types::alg_id};
 
-/// Refuses a secret key on the curve P-521, of which the provider only says that it cannot parse it.
+/// Refuses a secret key on the curve P-521. ring only says that it cannot parse it, and peers with ring
+/// could not verify its signatures.
 ///
 /// # Errors
 /// [`Error::Option`] for `key`.

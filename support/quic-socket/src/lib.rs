@@ -2,6 +2,12 @@
 //!
 //! - [`bind`] opens a UDP socket, and [`DialSockets`] chooses one for each dial.
 //! - [`transport_config`] sets the loss detection and the [`CongestionControl`] of a connection.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+#[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
+compile_error!(
+    "QUIC needs a provider of cryptography: enable the cargo feature `ring` or `aws-lc-rs`"
+);
 
 mod congestion;
 mod narrow_path;

@@ -61,8 +61,7 @@ async fn connect(
 /// Makes the segments fit the smallest MTU of IPv6. The SYN announces the limit, so it holds in both directions.
 #[cfg(unix)]
 fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
-    const MAX_SEGMENT: u32 = 1200;
-    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
+    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT.into())
 }
 
 #[cfg(not(unix))]
@@ -83,6 +82,10 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
     prepare(&connected, settings);
     Ok(connected)
 }
+
+/// The payload of a segment that is expected to pass any path.
+#[cfg(any(unix, feature = "tls"))]
+pub(crate) const MAX_SEGMENT: u16 = 1200;
 
 #[cfg(test)]
 mod tests {

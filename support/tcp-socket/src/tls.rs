@@ -3,6 +3,10 @@
 //! They share a lock that is held only inside polls. `tokio::io::split` would lose the difference
 //! between a closed and a dropped writer.
 
+mod socket;
+
+pub use socket::TlsSocket;
+
 use std::{
     fmt,
     io::{self, IoSlice, Read},
@@ -28,8 +32,10 @@ use tokio_rustls::TlsStream;
 ///
 /// `has_received` says whether the peer has sent anything since then. That shows a dialer that the
 /// listener has accepted it.
-pub fn split(tls: impl Into<TlsStream<TcpStream>>, has_received: bool) -> (ReadHalf, WriteHalf) {
-    let shared = Arc::new(Mutex::new(SharedStream::new(tls.into(), has_received)));
+pub fn split(tls: impl Into<TlsStream<TlsSocket>>, has_received: bool) -> (ReadHalf, WriteHalf) {
+    let mut tls = tls.into();
+    tls.get_mut().0.has_small_segments = false;
+    let shared = Arc::new(Mutex::new(SharedStream::new(tls, has_received)));
     (ReadHalf(shared.clone()), WriteHalf { shared, is_closed: false })
 }
 
@@ -47,7 +53,7 @@ pub struct WriteHalf {
 
 /// The stream that both halves share. Each locks it for the duration of a poll.
 struct SharedStream {
-    tls: TlsStream<TcpStream>,
+    tls: TlsStream<TlsSocket>,
     /// The tasks that wait to read, to write, and to learn that the listener has accepted the conn.
     /// A socket keeps one waker for each direction, and either half may have to read.
     read_waker: Option<Waker>,
@@ -61,7 +67,7 @@ struct SharedStream {
 }
 
 impl SharedStream {
-    fn new(tls: TlsStream<TcpStream>, has_received: bool) -> Self {
+    fn new(tls: TlsStream<TlsSocket>, has_received: bool) -> Self {
         Self {
             tls,
             read_waker: None,
@@ -100,7 +106,7 @@ impl SharedStream {
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
-        write: impl FnOnce(Pin<&mut TlsStream<TcpStream>>, &mut Context<'_>) -> Poll<io::Result<usize>>,
+        write: impl FnOnce(Pin<&mut TlsStream<TlsSocket>>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         let written = write(Pin::new(&mut self.tls), cx);
         match &written {
@@ -133,7 +139,7 @@ impl SharedStream {
                 Some(read_waker) => both(cx.waker(), read_waker),
                 None => cx.waker().clone(),
             };
-            let (stream, session) = tls.get_mut();
+            let (TlsSocket { stream, .. }, session) = tls.get_mut();
             let result =
                 read_packets(session, &mut PollReader { stream, cx: Context::from_waker(&waker) });
             if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
@@ -258,7 +264,7 @@ impl Drop for WriteHalf {
     fn drop(&mut self) {
         if !self.is_closed {
             let shared = self.shared();
-            let (stream, _) = shared.tls.get_ref();
+            let (TlsSocket { stream, .. }, _) = shared.tls.get_ref();
             // This fails if the peer has already left.
             let _ = SockRef::from(stream).shutdown(Shutdown::Write);
         }
@@ -296,9 +302,9 @@ fn read_packets<S: SideData>(
 }
 
 fn try_read_packets<S: SideData>(
-    (stream, session): (&mut TcpStream, &mut impl DerefMut<Target = ConnectionCommon<S>>),
+    (socket, session): (&mut TlsSocket, &mut impl DerefMut<Target = ConnectionCommon<S>>),
 ) -> io::Result<usize> {
-    read_packets(session, &mut TryReader(stream))
+    read_packets(session, &mut TryReader(&socket.stream))
 }
 
 /// Reads what has arrived at a socket. It registers no waker.

@@ -13,7 +13,7 @@ use crate::{
     support::{context, quic},
 };
 
-/// Returns the first packets of `count` dialers. Each is complete and has got no reply.
+/// Returns the first packets of `count` dialers. Each has the first part of a hello, and has got no reply.
 async fn first_packets(count: usize) -> Vec<Vec<u8>> {
     let sink = UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
     let remote: SocketAddr = sink.local_addr().expect("an address");
@@ -63,7 +63,7 @@ fn counted() -> (Quic, Context) {
     (Quic::new(Settings::default(), &context).expect("a transport"), context)
 }
 
-/// 5,000 dialers at 500 ports send a hello and nothing more. Honest dialers are served in between.
+/// 5,000 dialers at 500 ports send their first packet and nothing more. Honest dialers are served in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_open_handshakes_do_not_block_honest_dialers() {
     let guard = HEAVY.lock().await;

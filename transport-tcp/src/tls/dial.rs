@@ -37,7 +37,7 @@ async fn handshake(
     let mut info = connected.info(FACTORY.scheme, settings.caps())?;
     let expected = config.tls.server_name(target, host, connected.peer)?;
     let name = server_name(expected.clone())?;
-    let result = config.connector.connect(name, connected.stream).await;
+    let result = config.connector.connect(name, connected.stream.into()).await;
     let tls = result.map_err(|error| failure(&target.addr, error))?;
     let (_, session) = tls.get_ref();
     if session.alpn_protocol() != Some(PROTOCOL) {

@@ -5,7 +5,7 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use rumormill_tcp_socket::{Connected, ListeningSocket, ProxyProtocol};
+use rumormill_tcp_socket::{Connected, ListeningSocket, ProxyProtocol, tls::TlsSocket};
 use rumormill_transport_api::{
     Addr, Counters, Error, EventLoop, Handshakes, Info, Listener, Result,
 };
@@ -77,8 +77,8 @@ impl Listener for TlsListener {
 }
 
 /// Waits for the complete hello of a dialer. An incomplete one costs only a little memory.
-async fn hello(stream: TcpStream) -> Result<StartHandshake<TcpStream>> {
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
+async fn hello(stream: TcpStream) -> Result<StartHandshake<TlsSocket>> {
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), stream.into()).await;
     let hello = hello.map_err(|e| Error::io("reading a dialer's hello", e))?;
     // If a dialer offers protocols without ours, TLS itself refuses it later, with an alert.
     let has_alpn = hello.client_hello().alpn().is_some();
@@ -86,7 +86,7 @@ async fn hello(stream: TcpStream) -> Result<StartHandshake<TcpStream>> {
 }
 
 async fn handshake(
-    hello: StartHandshake<TcpStream>,
+    hello: StartHandshake<TlsSocket>,
     config: Arc<TlsConfig>,
     mut info: Info,
     settings: Settings,

@@ -314,10 +314,7 @@ fn certificate_without_node_key() -> SingleCertAndKey {
 fn stolen_certificate(from: &Credentials) -> SingleCertAndKey {
     let own = SecretKey::generate().credentials();
     let secret = PrivateKeyDer::try_from(own.key.to_vec()).unwrap();
-    let key = rustls::crypto::ring::sign::any_eddsa_type(match &secret {
-        PrivateKeyDer::Pkcs8(pkcs8) => pkcs8,
-        _ => panic!("no PKCS#8"),
-    });
+    let key = rumormill_identity::tls::provider().key_provider.load_private_key(secret);
     let chain = vec![CertificateDer::from(from.chain[0].clone())];
     CertifiedKey::new(chain, key.unwrap()).into()
 }

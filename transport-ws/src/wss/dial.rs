@@ -6,7 +6,7 @@ use rumormill_identity::{
     SYSTEM_AUTHORITIES,
     tls::{handshake_error, node_of},
 };
-use rumormill_tcp_socket::tls::split;
+use rumormill_tcp_socket::tls::{TlsSocket, split};
 use rumormill_transport_api::{
     Addr, Error, Expect, HostPort, PathFault, PeerIdentity, Result, Target,
 };
@@ -41,7 +41,8 @@ pub(super) async fn dial(
     let name = server_name(if either.is_some() { host.clone() } else { expected.clone() })?;
     let (connected, mut info) =
         connect(addr, FACTORY.scheme, settings.caps(), &settings.ws, fault).await?;
-    let tls = either.unwrap_or(&dialing.connector).connect(name, connected.stream).await;
+    let socket = TlsSocket::from(connected.stream);
+    let tls = either.unwrap_or(&dialing.connector).connect(name, socket).await;
     let mut tls = tls.map_err(|error| failure(addr, error))?;
     let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default();
     info.proof = Some(if either.is_some() && certificates.first().and_then(node_of).is_none() {

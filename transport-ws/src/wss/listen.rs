@@ -4,14 +4,14 @@ use std::{net::SocketAddr, sync::Arc};
 
 use rumormill_tcp_socket::{
     Connected, ListeningSocket,
-    tls::{ReadHalf, WriteHalf, split},
+    tls::{ReadHalf, TlsSocket, WriteHalf, split},
 };
 use rumormill_transport_api::{
     Addr, Counters, Error, Handshakes, Info, Listener, Result, bytes::BytesMut,
 };
 use rumormill_web_listener::WebCertificate;
 use rustls::server::Acceptor;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::io::AsyncWriteExt;
 use tokio_rustls::{LazyConfigAcceptor, server::StartHandshake};
 
 use super::{FACTORY, HTTP, NODES, Settings, TlsConfig, WssConn};
@@ -68,7 +68,7 @@ impl WssListener {
         let local = connected.local;
         let peer = connected.peer;
         self.handshakes.start(peer.ip(), async move {
-            let hello = LazyConfigAcceptor::new(Acceptor::default(), connected.stream).await;
+            let hello = LazyConfigAcceptor::new(Acceptor::default(), connected.stream.into()).await;
             let hello = hello.map_err(|e| Error::io("reading a dialer's hello", e))?;
             Ok(async move {
                 let conn = shared.handshake(hello, info, local, peer).await?;
@@ -82,7 +82,7 @@ impl WssListener {
 impl Shared {
     async fn handshake(
         &self,
-        hello: StartHandshake<TcpStream>,
+        hello: StartHandshake<TlsSocket>,
         mut info: Info,
         local: SocketAddr,
         peer: SocketAddr,

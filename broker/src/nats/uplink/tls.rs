@@ -92,7 +92,7 @@ mod available {
         ) -> io::Result<Stream> {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             self.0.catch_up().await;
-            let tls = TlsConnector::from(self.0.get()).connect(name, stream).await?;
+            let tls = TlsConnector::from(self.0.get()).connect(name, stream.into()).await?;
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
             let reader = Box::pin(reader);
             let writer = Box::pin(writer);

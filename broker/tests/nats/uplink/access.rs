@@ -116,7 +116,7 @@ async fn each_handshake_checks_the_certificate_of_the_hub() {
     use tokio_rustls::{
         TlsAcceptor,
         rustls::{
-            HandshakeKind, ServerConfig,
+            HandshakeKind, NamedGroup, ServerConfig,
             pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         },
     };
@@ -138,6 +138,8 @@ async fn each_handshake_checks_the_certificate_of_the_hub() {
         let (stream, _) = soon(hub.accept()).await.expect("a conn");
         let mut tls = soon(acceptor.accept(stream)).await.expect("a handshake");
         assert_ne!(tls.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
+        let group = tls.get_ref().1.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!(group, Some(NamedGroup::X25519MLKEM768));
         // The broker reads the session tickets before this end.
         tls.shutdown().await.expect("it is open");
     }
