@@ -31,6 +31,7 @@ pub struct AddrInfo {
     name_lookup: NameLookup,
     ip_protocol: Option<IpProtocol>,
     needs_options: bool,
+    supports_mutual_tls: bool,
     syntax: Option<AddrSyntax>,
     pub(crate) path: Option<Box<str>>,
     pub(crate) unverified: Option<&'static str>,
@@ -69,6 +70,7 @@ impl AddrInfo {
             name_lookup: NameLookup::Never,
             ip_protocol: None,
             needs_options: true,
+            supports_mutual_tls: false,
             syntax: None,
             path: None,
             unverified: None,
@@ -125,6 +127,18 @@ impl AddrInfo {
     #[must_use]
     pub fn with_unverified(self, remedy: Option<&'static str>) -> Self {
         Self { unverified: remedy, ..self }
+    }
+
+    /// Sets whether dials and listeners at the address use a node's mutual TLS, if it has that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_mutual_tls(self, supports_mutual_tls: bool) -> Self {
+        Self { supports_mutual_tls, ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn supports_mutual_tls(&self) -> bool {
+        self.supports_mutual_tls
     }
 
     /// Whether a dial needs the options in the address, if it has any.

@@ -98,6 +98,11 @@ impl Extensions {
         self.0.insert(TypeId::of::<T>(), Arc::new(value));
     }
 
+    /// Removes the value of type `T`, if there is one.
+    pub fn remove<T: Any + Send + Sync>(&mut self) {
+        self.0.remove(&TypeId::of::<T>());
+    }
+
     /// Returns the value of type `T`.
     pub fn get<T: Any + Send + Sync>(&self) -> Option<&T> {
         self.0.get(&TypeId::of::<T>())?.downcast_ref()
