@@ -1,4 +1,4 @@
-//! The certificates by which a broker and its clients prove names to each other.
+//! The certificates by which nodes, or a broker and its clients, prove names to each other.
 
 #[cfg(feature = "identity")]
 use std::path::Path;
@@ -7,12 +7,18 @@ use std::path::PathBuf;
 use rumormill_identity::{PkiFiles, SecretKey};
 #[cfg(feature = "identity")]
 use rumormill_identity::{Timestamp, read_certificate_key, read_certificates, tls::check_dates};
+#[cfg(feature = "broker")]
 use rumormill_transport_api::Addr;
 #[cfg(feature = "identity")]
 use rumormill_transport_api::{Credentials, Error, with_causes};
 
-use super::{checks::Checks, files::FileLoader, hosted::BrokerKeys, kind::ConfigKind};
+#[cfg(feature = "broker")]
+use super::hosted::BrokerKeys;
+use super::{checks::Checks, files::FileLoader, kind::ConfigKind};
 use crate::live_certificates::LiveCertificates;
+
+/// The keys that name the files of the authorities, the certificate and its key.
+pub(super) type CertificateKeys = [&'static str; 3];
 
 /// The files of certificates. All of them are needed, or none.
 #[derive(Clone, Debug, Default)]
@@ -39,21 +45,28 @@ impl From<Option<PkiFiles>> for Certificates {
 }
 
 impl<K: ConfigKind> Checks<'_, K> {
-    /// Checks that all of the files are configured, or none, and that a listener needs them.
-    pub(super) fn check_certificates(&mut self, addrs: &[Addr]) {
-        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
-        let files = self.draft.hosted().certificates.clone();
+    /// Checks that all of the files are configured, or none. Returns whether all are.
+    pub(super) fn has_certificates(&mut self, keys: CertificateKeys, files: &Certificates) -> bool {
+        let [ca, cert, key] = keys;
         let all = [(ca, &files.ca), (cert, &files.cert), (key, &files.key)];
-        let Some((set, _)) = all.iter().find(|(_, path)| path.is_some()) else { return };
-        if let Some((missing, _)) = all.iter().find(|(_, path)| path.is_none()) {
-            let problem = format!("but {missing} is not set; {ca}, {cert} and {key} go together");
-            self.reject_beside(set, missing, &problem);
-        } else if !self.is_any(addrs, |caps| caps.secure) {
+        let Some((set, _)) = all.iter().find(|(_, path)| path.is_some()) else { return false };
+        let Some((missing, _)) = all.iter().find(|(_, path)| path.is_none()) else { return true };
+        let problem = format!("but {missing} is not set; {ca}, {cert} and {key} go together");
+        self.reject_beside(set, missing, &problem);
+        false
+    }
+
+    /// Checks the certificates of a broker, and that a listener needs them.
+    #[cfg(feature = "broker")]
+    pub(super) fn check_certificates(&mut self, addrs: &[Addr]) {
+        let BrokerKeys { certificates: keys, listen, .. } = K::BROKER_KEYS;
+        let files = self.draft.hosted().certificates.clone();
+        if self.has_certificates(keys, &files) && !self.is_any(addrs, |caps| caps.secure) {
             let problem = format!(
                 "but the broker listens over no transport that encrypts; add one to {listen}, as in \
                  \"tls://0.0.0.0:4323\""
             );
-            self.reject_beside(set, listen, &problem);
+            self.reject_beside(keys[0], listen, &problem);
         }
     }
 }
@@ -64,13 +77,13 @@ impl FileLoader<'_> {
     /// key by which the broker proves its node id above the transports.
     pub(super) fn certificates(
         &mut self,
-        keys: &BrokerKeys,
+        [ca_key, cert_key, key_key]: CertificateKeys,
         files: &Certificates,
         node: &SecretKey,
     ) -> Option<LiveCertificates> {
-        let authorities = self.load(keys.ca, files.ca.as_deref(), load_certificates);
-        let chain = self.load(keys.cert, files.cert.as_deref(), load_certificates);
-        let key = self.load(keys.key, files.key.as_deref(), |path| {
+        let authorities = self.load(ca_key, files.ca.as_deref(), load_certificates);
+        let chain = self.load(cert_key, files.cert.as_deref(), load_certificates);
+        let key = self.load(key_key, files.key.as_deref(), |path| {
             read_certificate_key(path).map_err(|error| with_causes(&error))
         });
         let authorities = authorities?;
@@ -89,9 +102,9 @@ impl FileLoader<'_> {
             error => ("cert".into(), with_causes(&error)),
         };
         let (key, path) = match &*option {
-            "ca" | "authorities" => (keys.ca, &files.ca),
-            "key" => (keys.key, &files.key),
-            _ => (keys.cert, &files.cert),
+            "ca" | "authorities" => (ca_key, &files.ca),
+            "key" => (key_key, &files.key),
+            _ => (cert_key, &files.cert),
         };
         let location = self.location(key, None);
         self.push(&location, key, path.as_deref()?, problem);
@@ -104,14 +117,14 @@ impl FileLoader<'_> {
     /// Refuses the certificates if all of their files are configured, since this build cannot check them.
     pub(super) fn certificates(
         &mut self,
-        keys: &BrokerKeys,
+        [_, cert_key, _]: CertificateKeys,
         files: &Certificates,
         _: &SecretKey,
     ) -> Option<LiveCertificates> {
         let files = files.clone().files()?;
-        let location = self.location(keys.cert, None);
+        let location = self.location(cert_key, None);
         let problem = "needs TLS: build the program with the cargo feature `tls` or `quic`";
-        self.push(&location, keys.cert, &files.cert, problem.into());
+        self.push(&location, cert_key, &files.cert, problem.into());
         None
     }
 }

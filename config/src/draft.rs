@@ -10,7 +10,7 @@ use rumormill_transport_api::Options;
 #[cfg(not(feature = "broker"))]
 use super::topic::HostedDraft;
 use super::{
-    Admin, Identity, Preset, Settings,
+    Admin, Identity, Preset, Settings, Tls,
     checks::Checks,
     files::{FileLoader, Files},
     issuing::Issuing,
@@ -132,6 +132,8 @@ impl ConfigKind for Draft {
         let identity = self.identity.take();
         let mut settings = self.finish();
         let files = loader.node_files(&mut settings, identity);
+        // Only a check: the start reads the files again, and then follows them.
+        loader.certificates(Tls::KEYS, &settings.tls.certificates(), &files.0.key);
         (settings, files)
     }
 

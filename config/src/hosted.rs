@@ -3,7 +3,10 @@
 use rumormill_identity::PkiFiles;
 use rumormill_transport_api::Addr;
 
-use super::{certificates::Certificates, topic};
+use super::{
+    certificates::{CertificateKeys, Certificates},
+    topic,
+};
 
 /// The broker that a node hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,9 +45,7 @@ pub(super) struct BrokerKeys {
     pub(super) listen: &'static str,
     #[cfg(feature = "nats")]
     pub(super) uplink: &'static str,
-    pub(super) ca: &'static str,
-    pub(super) cert: &'static str,
-    pub(super) key: &'static str,
+    pub(super) certificates: CertificateKeys,
     pub(super) memory: &'static str,
     pub(super) publish_window: &'static str,
 }

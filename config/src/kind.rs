@@ -103,7 +103,11 @@ pub(super) fn read<K: ConfigKind>(
     let checked = Checked {
         tokens: loader.admin_tokens(&admin),
         #[cfg(feature = "broker")]
-        certificates: loader.certificates(&K::BROKER_KEYS, &certificates, &K::broker_key(&files)),
+        certificates: loader.certificates(
+            K::BROKER_KEYS.certificates,
+            &certificates,
+            &K::broker_key(&files),
+        ),
         warnings: diagnostics.finish()?.into_warnings(),
         locations,
     };

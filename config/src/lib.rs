@@ -28,6 +28,7 @@
 
 mod preset;
 mod settings;
+mod tls;
 
 mod credentials;
 mod loaded;
@@ -62,11 +63,9 @@ mod value;
 
 #[cfg(feature = "broker")]
 pub mod broker;
-#[cfg(feature = "broker")]
 mod certificates;
 #[cfg(feature = "broker")]
 mod hosted;
-#[cfg(feature = "broker")]
 mod live_certificates;
 #[cfg(feature = "broker")]
 mod topic;
@@ -82,9 +81,8 @@ pub use change::{Change, Difference, NeedsRestart};
 pub use files::{Identity, Token};
 #[cfg(feature = "broker")]
 pub use hosted::Broker;
-#[cfg(feature = "broker")]
 #[doc(hidden)]
-pub use live_certificates::LiveCertificates;
+pub use live_certificates::{LiveCertificates, MutualTls};
 pub use loaded::Loaded;
 pub use origin::Origin;
 pub use preset::Preset;
@@ -94,6 +92,7 @@ pub use service::{Admin, Format, Level, Log};
 pub use settings::{Admission, Endpoint, Leave, Node, Queue, Reach, Settings, State};
 pub use sources::{Setting, Sources};
 pub use template::{sample, sample_without_admission};
+pub use tls::Tls;
 pub use value::Value;
 #[doc(hidden)]
 pub use {

@@ -1,21 +1,31 @@
-//! The certificates with which a broker listens, if this build has TLS.
+//! The certificates of a broker or a node, if this build has TLS.
 
 #[cfg(feature = "identity")]
-pub use rumormill_identity::tls::LiveCredentials as LiveCertificates;
+pub use rumormill_identity::tls::{LiveCredentials as LiveCertificates, MutualTls};
 #[cfg(not(feature = "identity"))]
-pub use unavailable::LiveCertificates;
+pub use unavailable::{LiveCertificates, MutualTls};
 
 #[cfg(not(feature = "identity"))]
 mod unavailable {
     use std::convert::Infallible;
 
     use rumormill_identity::{ExpiryMonitor, PkiFiles};
-    use rumormill_transport_api::{Context, Result};
+    use rumormill_transport_api::{Context, Error, Result};
 
     /// There are none: this build reads no certificates.
     #[derive(Clone, Debug)]
     #[doc(hidden)]
     pub struct LiveCertificates(Infallible);
+
+    #[derive(Clone, Debug)]
+    #[doc(hidden)]
+    pub struct MutualTls(());
+
+    impl MutualTls {
+        pub fn from_files(_: &PkiFiles, _: &[Box<str>]) -> Result<Self> {
+            Err(Error::unsupported("mutual TLS", "enable the cargo feature `tls` or `quic`"))
+        }
+    }
 
     impl LiveCertificates {
         pub fn add_to(&self, _: &mut Context) {

@@ -155,6 +155,7 @@ impl Loaded {
             signing: endpoint.signing,
             confidential: endpoint.confidential,
             require_post_quantum: endpoint.require_post_quantum,
+            require_mutual_tls: self.settings.tls.required,
             max_message: endpoint.max_message,
             outbox: endpoint.outbox.or(default.outbox),
             inbox: endpoint.inbox.or(default.inbox),

@@ -18,8 +18,8 @@ pub(super) use text::broker_socket;
 #[cfg(feature = "nats")]
 pub(super) use text::hub_address;
 pub(super) use text::{
-    Letters, MAX_SECRETS, OneOf, Secrets, Text, ValueParser, address, directory, file, network,
-    node, page_origin, scheme, socket, source,
+    Letters, MAX_SECRETS, OneOf, Secrets, Text, ValueParser, address, certified_name, directory,
+    file, network, node, page_origin, scheme, socket, source,
 };
 
 /// A rule for the values that a key takes.

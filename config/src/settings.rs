@@ -15,7 +15,7 @@ use rumormill_gossip as gossip;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, IpNetwork, NodeId, Options, Timeouts};
 
-use super::{Admin, Log, Preset, service::configure_transports};
+use super::{Admin, Log, Preset, Tls, service::configure_transports};
 
 /// All settings of a node, grouped like its configuration file. Later versions add fields.
 ///
@@ -36,6 +36,8 @@ pub struct Settings {
     pub node: Node,
     /// Which nodes may be members.
     pub admission: Admission,
+    /// Mutual TLS between nodes.
+    pub tls: Tls,
     /// The keys of `[gossip]` that need a restart. The three that a reload can change follow.
     pub gossip: gossip::Config,
     /// Whether the node relays connections between members that cannot dial each other; the default
@@ -217,6 +219,7 @@ impl Settings {
             discover: Vec::new(),
             node: Node { cluster: cluster.into(), ticket_lifetime, preset, ..Node::default() },
             admission: Admission { open: true, ..Admission::default() },
+            tls: Tls::default(),
             gossip: preset.gossip(),
             relay: true,
             crash_detection: true,
@@ -237,12 +240,13 @@ impl Settings {
         }
     }
 
-    /// Passes the options of transports to a registry, before it builds any.
+    /// Passes the options of transports and the certificates of mutual TLS to a registry, before it builds any.
     ///
     /// # Errors
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
-        configure_transports(registry, &self.transports)
+        configure_transports(registry, &self.transports)?;
+        self.tls.configure(registry)
     }
 
     /// Returns the files that these settings name, and that only a reload reads again.

@@ -25,6 +25,7 @@ pub(super) const OF_NODE: &[&[Key<Draft>]] = &[
     node::TOP,
     node::NODE,
     node::ADMISSION,
+    node::TLS,
     node::GOSSIP,
     node::RUMORS,
     node::STATE,

@@ -43,6 +43,9 @@ pub(crate) fn accept_conns(
 }
 
 async fn receive(inner: &Arc<EndpointInner>, conn: AnyConn) {
+    if let Err(error) = inner.check_certificate(&conn.info) {
+        return tracing::debug!(%error, "refused a conn");
+    }
     if let Some((lane, established)) = handshake::respond(inner, conn).await {
         run_connection(inner, &established.link(None), lane, established).await;
     }

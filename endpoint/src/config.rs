@@ -39,6 +39,9 @@ pub struct Config {
     /// Whether to refuse peers without the post-quantum key exchange: those of version 0.13, and those with
     /// [`Signing::Always`].
     pub require_post_quantum: bool,
+    /// Whether only conns with mutual TLS reach the handshake. A node gives its transports the certificates.
+    #[doc(hidden)]
+    pub require_mutual_tls: bool,
     /// The length of the longest message in bytes, in both directions. Longer ones of a peer are dropped
     /// and counted.
     ///
@@ -110,6 +113,7 @@ impl Config {
             signing: Signing::UnlessSecure,
             confidential: false,
             require_post_quantum: false,
+            require_mutual_tls: false,
             max_message: 10 << 20,
             outbox: QueueLimits { messages: OUTBOX_MESSAGES, bytes: OUTBOX_BYTES },
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },

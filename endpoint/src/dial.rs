@@ -178,6 +178,7 @@ impl EndpointInner {
             }
         };
         let conn = timeout_at(deadline, dialling).await.map_err(|_| timed_out())??;
+        self.check_certificate(&conn.info)?;
         let dialled = Instant::now();
         counters.record_latency(Latency::Dial, dialled - since);
         let mut conn = HandshakeConn::new(self, conn);

@@ -50,6 +50,12 @@ pub enum Error {
         /// The reason.
         why: Denied,
     },
+    /// The transport has no mutual TLS, which the node requires. No handshake was begun.
+    #[error("{} has no mutual TLS, and tls.required is set; use tls or quic", .addr.redacted())]
+    NoMutualTls {
+        /// The address.
+        addr: Addr,
+    },
     /// The node at this address is not the expected one, is of another cluster, or does not speak
     /// the protocol.
     #[error("{} is no peer: {reason}", .addr.redacted())]

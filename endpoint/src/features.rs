@@ -37,6 +37,9 @@ impl Features {
     pub const CLUSTER_SEARCH: Self = Self(1 << 34);
     /// The node adds ML-KEM-768 to the exchange of a session key.
     pub const POST_QUANTUM: Self = Self(1 << 35);
+    /// The node has conns only with peers that have shown a certificate, so it relays for no others. This is a
+    /// setting, so it is not among [`SUPPORTED`](Self::SUPPORTED).
+    pub const REQUIRES_MUTUAL_TLS: Self = Self(1 << 36);
     /// The features of version 0.13, which end with bit 33. A handshake refuses a peer that lacks one of them.
     ///
     /// Each offer of that version has them, whatever its options are. A record may have fewer.
@@ -44,7 +47,10 @@ impl Features {
     /// All features of this version.
     pub const SUPPORTED: Self =
         Self::REQUIRED.union(Self::CLUSTER_SEARCH).union(Self::POST_QUANTUM);
-    const KNOWN: Self = Self::SUPPORTED.union(Self::IS_CLIENT).union(Self::IS_DEGRADED);
+    const KNOWN: Self = Self::SUPPORTED
+        .union(Self::IS_CLIENT)
+        .union(Self::IS_DEGRADED)
+        .union(Self::REQUIRES_MUTUAL_TLS);
 
     /// Whether the set has all of `other`.
     #[must_use]

@@ -275,7 +275,7 @@ impl HandshakeConn<'_> {
     }
 
     fn offer(&self) -> Offer {
-        let role = self.endpoint.role.get().copied().unwrap_or_default();
+        let role = self.endpoint.role();
         let features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
         Offer::new(features, self.endpoint.config.max_message)
     }

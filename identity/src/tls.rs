@@ -21,6 +21,7 @@ mod error;
 mod hybrid_group;
 mod live_credentials;
 mod live_dtls_credentials;
+mod mutual;
 mod named_server;
 mod node_endorsement;
 mod node_verifier;
@@ -29,10 +30,10 @@ mod server_name;
 mod session_certificate;
 mod web_verifier;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use rumormill_transport_api::{
-    Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
+    Addr, Context, Credentials, Error, Expect, NodeId, PeerIdentity, Result, Target, excerpt,
 };
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -59,10 +60,15 @@ pub use dtls_credentials::DtlsCredentials;
 #[doc(hidden)]
 pub use ecdsa_certificate::EcdsaCertificate;
 #[doc(hidden)]
-pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error};
+pub use error::{
+    CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error, quic_alert,
+    quic_check_error,
+};
 pub use live_credentials::LiveCredentials;
 #[doc(hidden)]
 pub use live_dtls_credentials::LiveDtlsCredentials;
+#[doc(hidden)]
+pub use mutual::MutualTls;
 pub use named_server::NamedServer;
 #[doc(hidden)]
 pub use node_endorsement::endorser_of;
@@ -95,6 +101,7 @@ pub struct Tls {
     server: Arc<ServerConfig>,
     trust: Trust,
     live: Option<LiveCredentials>,
+    mutual: Option<MutualTls>,
 }
 
 /// What a peer's certificate proves.
@@ -125,6 +132,10 @@ impl Tls {
     /// [`Error::Unsupported`] if the context has no credentials, [`Error::Option`] if TLS cannot
     /// use them.
     pub fn new(context: &Context, protocol: &[u8], sessions: Sessions) -> Result<Self> {
+        if let Some(mutual) = context.extensions.get::<MutualTls>() {
+            let tls = Self::new(&mutual.context(context), protocol, Sessions::Never)?;
+            return Ok(Self { mutual: Some(mutual.clone()), ..tls });
+        }
         let credentials = credentials(context)?;
         let mut client = client(credentials)?;
         let live = context.extensions.get::<LiveCredentials>();
@@ -154,7 +165,28 @@ impl Tls {
             };
         // Dialers over TCP wait for a ticket before they close, even if they cannot use it.
         server.send_tls13_tickets = 1;
-        Ok(Self { client: client.into(), server: server.into(), trust, live: live.cloned() })
+        let live = live.cloned();
+        Ok(Self { client: client.into(), server: server.into(), trust, live, mutual: None })
+    }
+
+    /// Whether this is the [`MutualTls`] of a node.
+    #[doc(hidden)]
+    pub fn is_mutual(&self) -> bool {
+        self.mutual.is_some()
+    }
+
+    /// Warns that the handshake with the dialer at `from` has failed, if mutual TLS has refused a certificate.
+    #[doc(hidden)]
+    pub fn log_refusal(&self, from: &Addr, error: &Error) {
+        self.mutual.iter().for_each(|mutual| mutual.log_refusal(from, error));
+    }
+
+    /// Does the same for the error of a stream.
+    #[doc(hidden)]
+    pub fn log_stream_refusal(&self, from: &Addr, error: &io::Error) {
+        if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            self.log_refusal(from, &handshake_error(from, error));
+        }
     }
 
     /// Waits briefly for a check of the files of [`LiveCredentials`], if there are any. A transport calls
@@ -199,6 +231,10 @@ impl Tls {
     /// # Errors
     /// [`Error::Unsupported`] for an expectation that the credentials cannot prove.
     pub fn server_name(&self, target: &Target, host: &str, remote: SocketAddr) -> Result<String> {
+        if self.is_mutual() && matches!(target.expect, Expect::Name(_)) {
+            // That name may be a URI, and is checked after the handshake.
+            return checked_name(host);
+        }
         expected_name(self.trust, target, host, remote)
     }
 
@@ -215,6 +251,12 @@ impl Tls {
     ) -> Result<PeerIdentity> {
         let unproven =
             |problem: &str| Error::Unproven { addr: target.addr.clone(), problem: problem.into() };
+        if self.is_mutual() {
+            let expected =
+                if let Expect::Name(name) = &target.expect { Some(&**name) } else { None };
+            let identity = mutual::identity(certificates, expected);
+            return identity.ok_or_else(|| unproven("its certificate lacks the expected name"));
+        }
         if self.trust == Trust::Names {
             return Ok(PeerIdentity::Name(server_name.into()));
         }
@@ -237,6 +279,7 @@ impl Tls {
         let first = certificates.first();
         match self.trust {
             Trust::Nodes => first.and_then(node_verifier::node).map(PeerIdentity::Node),
+            Trust::Names if self.is_mutual() => mutual::identity(certificates, None),
             Trust::Names => first.and_then(authority_verifier::dns_name).map(PeerIdentity::Name),
         }
         .ok_or_else(|| Error::protocol("a dialer shows a certificate that proves who it is"))

@@ -33,6 +33,7 @@ mod leave;
 mod leave_hooks;
 mod local_faults;
 mod loopback;
+mod mutual_tls;
 mod narrow_paths;
 mod no_listener;
 mod node;

@@ -6,8 +6,8 @@ use std::io;
 use quinn::{
     ConnectError, ConnectionError, ReadError, StoppedError, TransportErrorCode, VarInt, WriteError,
 };
-use rumormill_identity::tls;
-use rumormill_transport_api::{Addr, Error, excerpt};
+use rumormill_identity::tls::{self, quic_alert as alert};
+use rumormill_transport_api::{Addr, Error};
 use rustls::AlertDescription as Alert;
 
 /// A half or a connection was dropped, or closed normally.
@@ -35,7 +35,10 @@ pub(crate) fn of_dial(addr: &Addr, error: &ConnectionError) -> Error {
     use ConnectionError as Lost;
     match error {
         Lost::VersionMismatch => Error::protocol("it speaks another version of QUIC"),
-        Lost::TransportError(error) => of_check(addr, error.code, &error.reason),
+        Lost::TransportError(error) => match alert(error.code) {
+            Some(alert) => tls::quic_check_error(addr, alert, &error.reason),
+            None => Error::protocol(format!("its QUIC is wrong: {}", error.code)),
+        },
         Lost::ConnectionClosed(close) if has_no_room(close.error_code) => busy(),
         Lost::ApplicationClosed(close) if close.error_code == FULL => busy(),
         Lost::ApplicationClosed(close) if close.error_code == UNPROVEN => {
@@ -49,29 +52,6 @@ pub(crate) fn of_dial(addr: &Addr, error: &ConnectionError) -> Error {
         Lost::ApplicationClosed(_) | Lost::Reset | Lost::TimedOut | Lost::LocallyClosed => {
             Error::Unreachable { addr: addr.clone(), source: of_connection(error) }
         }
-    }
-}
-
-/// Returns the error for a handshake with the peer at `addr` that this side has aborted.
-fn of_check(addr: &Addr, code: TransportErrorCode, reason: &str) -> Error {
-    let reason = without_wrapping(reason);
-    match alert(code) {
-        Some(Alert::NoApplicationProtocol) => tls::alert_error(Alert::NoApplicationProtocol),
-        Some(Alert::UnknownCA) => {
-            Error::Unproven { addr: addr.clone(), problem: tls::UNKNOWN_AUTHORITY.into() }
-        }
-        Some(
-            Alert::AccessDenied
-            | Alert::BadCertificate
-            | Alert::CertificateExpired
-            | Alert::CertificateRequired
-            | Alert::CertificateRevoked
-            | Alert::CertificateUnknown
-            | Alert::DecryptError
-            | Alert::UnsupportedCertificate,
-        ) => Error::Unproven { addr: addr.clone(), problem: long_excerpt(reason).into() },
-        Some(_) => Error::protocol(format!("the TLS handshake failed: {}", excerpt(reason))),
-        None => Error::protocol(format!("its QUIC is wrong: {code}")),
     }
 }
 
@@ -163,27 +143,3 @@ fn has_no_room(code: TransportErrorCode) -> bool {
 fn busy() -> Error {
     Error::Busy { what: "the listener".into() }
 }
-
-/// Returns the TLS alert in a QUIC error code (RFC 9001, section 4.8).
-fn alert(code: TransportErrorCode) -> Option<Alert> {
-    let alert = u64::from(code).checked_sub(u64::from(TransportErrorCode::crypto(0)))?;
-    u8::try_from(alert).ok().map(Alert::from)
-}
-
-/// Returns the text of the verifier without the wrapping of rustls, since QUIC passes errors as
-/// text.
-fn without_wrapping(reason: &str) -> &str {
-    let reason = reason.strip_prefix("invalid peer certificate: ").unwrap_or(reason);
-    let text = reason.strip_prefix("Other(OtherError(").and_then(|text| text.strip_suffix("))"));
-    text.unwrap_or(reason)
-}
-
-/// Returns an excerpt of a text of our own verifier, which names a node and is longer than
-/// [`excerpt`] allows.
-fn long_excerpt(reason: &str) -> String {
-    let escape =
-        |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() };
-    reason.chars().take(MAX_REASON_CHARS).map(escape).collect()
-}
-
-const MAX_REASON_CHARS: usize = 200;

@@ -26,7 +26,7 @@ use crate::{
     initial_conns::initial_conns,
     settings::MAX_EARLY_BYTES,
     shared_connection,
-    socket::{Socket, addrs},
+    socket::{Socket, addr, addrs},
 };
 
 /// The task of a listener that does the handshakes. The listener aborts it when it is dropped.
@@ -55,6 +55,7 @@ pub(crate) struct EarlyLimit {
 /// The result of a handshake.
 struct HandshakeResult {
     id: HandshakeId,
+    from: SocketAddr,
     outcome: Outcome,
 }
 
@@ -136,24 +137,25 @@ impl IncomingHandshakes {
     }
 
     fn start_handshake(&mut self, id: HandshakeId, incoming: Incoming) {
-        let search = self.full_mtu_hosts.search(incoming.remote_address().ip());
+        let from = incoming.remote_address();
+        let search = self.full_mtu_hosts.search(from.ip());
         let conns = initial_conns(incoming.orig_dst_cid(), &self.settings);
         let config = self.server.accepted(&self.first_settings(), conns, search);
         match incoming.accept_with(config) {
             Ok(connecting) => {
                 let handshake_timeout = self.settings.handshake;
                 let task = match self.early_acceptor(id) {
-                    None => self.handshakes.spawn(handshake(id, handshake_timeout, async {
+                    None => self.handshakes.spawn(handshake(id, from, handshake_timeout, async {
                         Ok((connecting.await?, FirstConn::None))
                     })),
                     Some(acceptor) => {
                         let connecting = acceptor.handshake(connecting);
-                        self.handshakes.spawn(handshake(id, handshake_timeout, connecting))
+                        self.handshakes.spawn(handshake(id, from, handshake_timeout, connecting))
                     }
                 };
                 self.abort_handles.insert(id, task);
             }
-            Err(error) => self.failed(id, &error),
+            Err(error) => self.failed(id, from, &error),
         }
     }
 
@@ -178,11 +180,11 @@ impl IncomingHandshakes {
 
     fn on_handshake_done(&mut self, result: std::result::Result<HandshakeResult, JoinError>) {
         // A handshake that was replaced has already been removed.
-        let Ok(HandshakeResult { id, outcome }) = result else { return };
+        let Ok(HandshakeResult { id, from, outcome }) = result else { return };
         self.abort_handles.remove(&id);
         match outcome {
             Ok((connection, first)) => self.connected(id, connection, first),
-            Err(error) => self.failed(id, &error),
+            Err(error) => self.failed(id, from, &error),
         }
     }
 
@@ -222,9 +224,12 @@ impl IncomingHandshakes {
         Ok(ConnectionDriver::new(connection, inbox, local, remote, proof, self.settings, permit))
     }
 
-    fn failed(&self, id: HandshakeId, error: &ConnectionError) {
+    fn failed(&self, id: HandshakeId, from: SocketAddr, error: &ConnectionError) {
         lock(&self.admission).failed(id);
         self.counters.conns_vanished.add(1);
+        if let Ok(from) = addr(from) {
+            self.tls.log_refusal(&from, &crate::failure::of_dial(&from, error));
+        }
         let error = crate::failure::of_connection(error);
         tracing::debug!(%error, "a handshake failed");
     }
@@ -232,12 +237,13 @@ impl IncomingHandshakes {
 
 async fn handshake(
     id: HandshakeId,
+    from: SocketAddr,
     handshake_timeout: Duration,
     connecting: impl Future<Output = Outcome>,
 ) -> HandshakeResult {
     let outcome =
         timeout(handshake_timeout, connecting).await.unwrap_or(Err(ConnectionError::TimedOut));
-    HandshakeResult { id, outcome }
+    HandshakeResult { id, from, outcome }
 }
 
 fn lock(admission: &Mutex<Admission>) -> MutexGuard<'_, Admission> {

@@ -295,7 +295,8 @@ impl Transport for Quic {
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         let remedy = self.inner.tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp).with_unverified(remedy))
+        let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp);
+        Ok(info.with_unverified(remedy).with_mutual_tls(true))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

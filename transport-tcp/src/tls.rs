@@ -179,7 +179,8 @@ impl Transport for Tls {
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         let remedy = self.configs[0].tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp).with_unverified(remedy))
+        let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp);
+        Ok(info.with_unverified(remedy).with_mutual_tls(true))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

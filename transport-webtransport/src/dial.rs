@@ -20,6 +20,7 @@ use crate::{
     conn::conn,
     datagrams::Peer,
     http3::{ControlStreams, cut, open_stream},
+    mutual_tls::{certificates, refusal},
     request::{refused, url},
     session::Session,
     sockets::{self, SocketLease},
@@ -39,7 +40,10 @@ pub(crate) async fn dial(
     HostPort::parse_for_stream(addr, AddrUse::Dial)?;
     let host_port = HostPort::parse_named(addr)?;
     let accepts_any = !settings.caps().secure;
+    let mutual = inner.mutual.as_ref().filter(|_| accepts_any);
     let node = match &target.expect {
+        Expect::Any | Expect::Name(_) if mutual.is_some() => None,
+        Expect::Node(_) if mutual.is_some() => target.refuse_expectation().map(|()| None)?,
         Expect::Node(node) if accepts_any => Some(*node),
         Expect::Name(name)
             if accepts_any && name.eq_ignore_ascii_case(&host_port.certificate_name()) =>
@@ -53,16 +57,29 @@ pub(crate) async fn dial(
     let unreachable = |source| Error::Unreachable { addr: addr.clone(), source };
     let attempt = async {
         let verifier = Arc::new(Verifier::new(addr, node, &settings, &inner.ca_files).await?);
-        let (connection, lease) =
-            connect(inner, addr, &host_port, &settings, verifier, fault).await?;
+        let tls = match mutual {
+            Some(mutual) => {
+                mutual.catch_up().await;
+                rustls::ClientConfig::clone(mutual.client())
+            }
+            None => verifier.clone().config()?,
+        };
+        let config = config::client(tls, &settings)?;
+        let (connection, lease) = connect(inner, addr, &host_port, config, verifier, fault).await?;
+        let proof = mutual.map(|tls| tls.listener_identity(target, "", &certificates(&connection)));
+        let proof = proof.transpose()?;
         let local = local_addr(&connection)?;
-        let opened = open_session(connection, &request, &settings).await;
+        let opened = open_session(connection.clone(), &request, &settings).await;
+        // A listener decides about our certificate after the handshake has ended here.
+        if let Some(refusal) = connection.close_reason().and_then(|error| refusal(addr, &error)) {
+            return Err(refusal);
+        }
         // A connection that ends during the handshake leaves nothing to cut.
         let (session, stream) = opened.map_err(|error| match error {
             Error::Cut { source: Some(source) } => unreachable(source),
             error => error,
         })?;
-        Ok(conn(
+        let mut conn = conn(
             session.with_lease(lease),
             stream,
             local,
@@ -70,7 +87,9 @@ pub(crate) async fn dial(
             &settings,
             inner.counters.clone(),
             Peer::Program,
-        ))
+        );
+        conn.info.proof = proof;
+        Ok(conn)
     };
     match timeout(QUEUE_FACTOR * settings.handshake, attempt).await {
         Ok(dialled) => dialled,
@@ -82,11 +101,10 @@ async fn connect(
     inner: &Arc<Inner>,
     addr: &Addr,
     host_port: &HostPort,
-    settings: &Settings,
+    config: quinn::ClientConfig,
     verifier: Arc<Verifier>,
     fault: Option<PathFault>,
 ) -> Result<(Connection, SocketLease)> {
-    let config = config::client(verifier.clone().config()?, settings)?;
     let remotes = HostPort::resolve_to_dial(addr).await?;
     let inner = inner.clone();
     let addr = addr.clone();
@@ -164,7 +182,8 @@ fn handshake_failed(addr: &Addr, error: ConnectionError) -> Error {
         ConnectionError::ConnectionClosed(close) if close.error_code == no_protocol() => {
             Error::protocol("it speaks QUIC, but not HTTP/3")
         }
-        _ => Error::Unreachable { addr: addr.clone(), source: error.into() },
+        _ => refusal(addr, &error)
+            .unwrap_or_else(|| Error::Unreachable { addr: addr.clone(), source: error.into() }),
     }
 }
 

@@ -14,6 +14,7 @@ use crate::{
     conn::conn,
     datagrams::Peer,
     http3::{ControlStreams, accept_stream, cut},
+    mutual_tls::{certificates, refusal},
     request::{Refusal, check},
     session::{NO_ERROR, Session},
 };
@@ -87,7 +88,7 @@ impl ListenerContext {
     /// Returns the address with the options that a dialer needs.
     pub(crate) fn addr(&self) -> Result<Addr> {
         let mut options = Vec::new();
-        if self.web.is_none() {
+        if self.web.is_none() && self.inner.mutual.is_none() {
             let hashes = self.inner.certificates.hashes(Timestamp::now())?;
             options.push(format!("cert_hash={hashes}"));
         }
@@ -103,16 +104,28 @@ impl ListenerContext {
 
     /// Returns the configuration of the next handshake, with the certificate that is valid now.
     pub(crate) fn server_config(&self) -> Result<quinn::ServerConfig> {
-        let tls = match &self.web {
-            Some(web) => web.server(),
-            None => self.inner.certificates.server(Timestamp::now())?,
+        let tls = match (&self.inner.mutual, &self.web) {
+            (Some(mutual), _) => mutual.server().clone(),
+            (None, Some(web)) => web.server(),
+            (None, None) => self.inner.certificates.server(Timestamp::now())?,
         };
         config::server(tls, &self.settings)
     }
 
     async fn accept(&self, incoming: Incoming) -> Result<WtConn> {
-        let connecting = incoming.accept_with(Arc::new(self.server_config()?)).map_err(cut)?;
-        let connection = connecting.await.map_err(cut)?;
+        let addr = |addr: SocketAddr| Addr::new(FACTORY.scheme, &addr.to_string());
+        let remote = addr(incoming.remote_address())?;
+        let mutual = self.inner.mutual.as_ref();
+        let failed = |error| {
+            if let Some((tls, refusal)) = mutual.zip(refusal(&remote, &error)) {
+                tls.log_refusal(&remote, &refusal);
+            }
+            cut(error)
+        };
+        let connecting = incoming.accept_with(Arc::new(self.server_config()?)).map_err(failed)?;
+        let connection = connecting.await.map_err(failed)?;
+        let proof =
+            mutual.map(|tls| tls.dialer_identity(&certificates(&connection))).transpose()?;
         let local = connection.local_ip().unwrap_or_else(|| self.local.ip());
         let local = SocketAddr::from((local, self.local.port()));
         let (control, _) = ControlStreams::open(&connection).await?;
@@ -126,7 +139,6 @@ impl ListenerContext {
         ConnectResponse::new(StatusCode::OK).write(&mut send).await.map_err(cut)?;
         let stream =
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
-        let addr = |addr: SocketAddr| Addr::new(FACTORY.scheme, &addr.to_string());
         let local = addr(local)?;
         let remote = addr(connection.remote_address())?;
         let session = Session::new(connection, control, (send, recv));
@@ -134,6 +146,7 @@ impl ListenerContext {
         let mut conn = conn(session, stream, local, remote, &self.settings, counters, peer);
         // No request shows whether a proxy has passed it on.
         conn.info.forwarded = true;
+        conn.info.proof = proof;
         Ok(conn)
     }
 

@@ -41,6 +41,9 @@
 //! `wt://example.com/events`, is verified by the authorities of the system. So is a dial without these options
 //! that expects the [name](rumormill_transport_api::Expect::Name) of its host.
 //!
+//! With the mutual TLS of a node (`tls.cert`), both sides show its certificate instead, and the conn has the name
+//! of the peer as its identity.
+//!
 //! # Limits
 //!
 //! Handshakes run concurrently, within limits on their number and their time, and half of the places
@@ -69,6 +72,7 @@ mod request;
 
 mod cert_hashes;
 mod config;
+mod mutual_tls;
 mod own_certificates;
 mod sockets;
 mod verifier;
@@ -84,7 +88,7 @@ use std::{fmt, sync::Arc};
 
 use rumormill_identity::{
     ExpiryMonitor, SecretKey,
-    tls::{AuthorityFiles, web_verifier},
+    tls::{AuthorityFiles, MutualTls, Sessions, Tls, web_verifier},
 };
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
@@ -105,7 +109,10 @@ pub const FACTORY: Factory = Factory {
     options: Settings::OPTIONS,
     build: |context| {
         let settings = Settings::default().with(&context.options)?;
-        Ok(AnyTransport::new(WebTransport::build(settings, context)))
+        let mutual = context.extensions.get::<MutualTls>();
+        let mutual =
+            mutual.map(|_| Tls::new(context, config::HTTP3, Sessions::Never)).transpose()?;
+        Ok(AnyTransport::new(WebTransport::build(settings, context, mutual)))
     },
 };
 
@@ -150,20 +157,22 @@ struct Inner {
     certificates: OwnCertificates,
     expiry: ExpiryMonitor,
     sockets: DialSockets,
+    /// The mutual TLS of a node. It replaces all other certificates of listeners.
+    mutual: Option<Tls>,
 }
 
 impl WebTransport {
     /// Creates a transport with these settings. Options in an address override them.
     pub fn new(settings: Settings) -> Self {
-        Self::build(settings, &Context::default())
+        Self::build(settings, &Context::default(), None)
     }
 
-    fn build(settings: Settings, context: &Context) -> Self {
+    fn build(settings: Settings, context: &Context, mutual: Option<Tls>) -> Self {
         let counters = context.counters.clone();
         let expiry = ExpiryMonitor::of(context);
         let key = context.credentials.as_deref().and_then(SecretKey::from_credentials);
         let certificates = OwnCertificates::new(key);
-        let inner = Inner { settings, counters, certificates, expiry, ..Inner::default() };
+        let inner = Inner { settings, counters, certificates, expiry, mutual, ..Inner::default() };
         Self { inner: Arc::new(inner) }
     }
 }
@@ -202,6 +211,9 @@ impl Transport for WebTransport {
         let accepts_any = self.inner.settings.for_addr(addr).is_ok_and(|settings| {
             settings.cert_hash.is_none() && Verifier::ca(addr, &settings).is_none()
         });
+        let has_no_trust = self.inner.settings.for_addr(addr).is_ok_and(|it| !it.caps().secure);
+        let info = info.with_mutual_tls(has_no_trust);
+        let accepts_any = accepts_any && self.inner.mutual.is_none();
         // A listener reports `cert_hash` for browsers. Nodes dial without it.
         Ok(info.with_needs_options(false).with_unverified(accepts_any.then_some(NAME_CERTIFICATE)))
     }

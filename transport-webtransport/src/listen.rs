@@ -39,7 +39,8 @@ pub struct WtListener {
 impl WtListener {
     /// Binds the first address of the host that can be bound.
     pub(crate) async fn bind(at: &Addr, settings: Settings, inner: Arc<Inner>) -> Result<Self> {
-        let web = settings.web.clone().map(|files| WebCertificate::load(files, config::HTTP3));
+        let web = settings.web.clone().filter(|_| inner.mutual.is_none());
+        let web = web.map(|files| WebCertificate::load(files, config::HTTP3));
         let web = web.transpose()?.map(|web| web.monitored_by(&inner.expiry));
         let mut context = ListenerContext {
             inner,

@@ -117,7 +117,8 @@ impl Transport for Wss {
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         let has_no_ca = self.settings.for_addr(addr).is_ok_and(|settings| settings.ca.is_none());
         let remedy = (has_no_ca && self.config.nodes.tls.proves_nodes()).then_some(NAME_AUTHORITY);
-        Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp).with_unverified(remedy))
+        let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp);
+        Ok(info.with_unverified(remedy).with_mutual_tls(has_no_ca))
     }
 
     fn prefers_resolved_addrs(&self) -> bool {

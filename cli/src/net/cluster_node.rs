@@ -157,9 +157,15 @@ impl ClusterNode<'_> {
 }
 
 /// Whether a node of any cluster answers at an address. It shows that by refusing a cluster of another name.
-pub(super) async fn is_node(addr: &Addr, timeouts: Timeouts) -> bool {
+#[cfg_attr(not(feature = "identity"), expect(unused_variables, reason = "there is no TLS"))]
+pub(super) async fn is_node(addr: &Addr, identity: &Identity, timeouts: Timeouts) -> bool {
     let key = SecretKey::generate();
     let Ok(registry) = Registry::linked() else { return false };
+    // The dial of the pings has checked the name.
+    #[cfg(feature = "identity")]
+    if identity.add_mutual_tls(&registry, "*").is_err() {
+        return false;
+    }
     let registry = registry.with_credentials(key.credentials().into());
     // The dial of some addresses starts a program.
     if registry.check_addr(&addr.clone().without_options(), AddrUse::DialReceived).is_err() {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 #[cfg(feature = "identity")]
-use rumormill_identity::tls::LiveCredentials;
+use rumormill_identity::tls::{LiveCredentials, MutualTls};
 use rumormill_identity::{PkiFiles, SecretKey};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{self as api, Addr, Credentials};
@@ -92,6 +92,15 @@ impl Identity {
         let build = |scheme: &&str| registry.transport(scheme).map(drop);
         secure.iter().try_for_each(build).map_err(|error| name_files(error, files.as_ref()))?;
         Ok(registry)
+    }
+
+    /// With --ca, makes the transports use the mutual TLS of nodes, and accept the names that match `pattern`.
+    #[cfg(feature = "identity")]
+    pub(crate) fn add_mutual_tls(&self, registry: &Registry, pattern: &str) -> Result<()> {
+        let Some(files) = self.files() else { return Ok(()) };
+        let mutual = MutualTls::from_files(&files, &[pattern.into()])
+            .map_err(|error| name_files(error.into(), Some(&files)))?;
+        Ok(registry.configure_secure(|context| context.extensions.insert(mutual.clone()))?)
     }
 
     /// Returns the transports and the key of a node, which proves its identity above any transport.

@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use clap::ValueEnum;
+use rumormill_registry::Registry;
 use rumormill_transport_api::{
     self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts,
     Transport, VerifiedDial, Writer, excerpt,
@@ -23,7 +24,7 @@ pub(crate) struct Peer {
     /// The id that the peer must prove to have [default: ping accepts any, and prints it]
     #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
     expect: Option<NodeId>,
-    /// With --ca: the name that must be in the peer's certificate [default: the host of ADDR]
+    /// With --ca: the DNS name or URI that must be in the peer's certificate [default: the host of ADDR]
     #[arg(long, value_name = "NAME")]
     expect_name: Option<String>,
     #[command(flatten)]
@@ -79,8 +80,14 @@ impl Peer {
     /// [`super::Error::TooLong`] if the conn cannot carry them.
     pub(crate) async fn dial(&self, addr: &Addr, size: usize, trust: Trust) -> Result<AnyConn> {
         let target = self.target(addr).with_expected_of_addr()?;
-        let registry =
-            self.identity.registry(std::slice::from_ref(addr), PrintNodeId::IfGenerated)?;
+        let registry = Registry::linked()?;
+        // Only the mutual TLS of nodes knows URIs.
+        #[cfg(feature = "identity")]
+        if let Some(uri) = self.expect_name.as_ref().filter(|name| name.contains("://")) {
+            self.identity.add_mutual_tls(&registry, uri)?;
+        }
+        let addrs = std::slice::from_ref(addr);
+        let registry = self.identity.add_credentials(registry, addrs, PrintNodeId::IfGenerated)?;
         let doing = || format!("dialling {addr}");
         let transport = registry.transport(addr.scheme())?;
         let dial = async {

@@ -154,7 +154,8 @@ impl Session {
     /// Whether a node is the reason that no reply has come.
     async fn finds_node(&self) -> bool {
         let is_unanswered = self.pings.borrow().received == 0;
-        is_unanswered && is_node(&self.peer_addr.addr, self.timeouts).await
+        is_unanswered
+            && is_node(&self.peer_addr.addr, &self.args.peer.identity, self.timeouts).await
     }
 
     /// Returns only if the first three pings are lost because of a node. Over datagrams, nothing else would
@@ -228,6 +229,10 @@ impl Session {
 /// A build without endpoints cannot find that out.
 #[cfg(not(feature = "endpoint"))]
 #[expect(clippy::unused_async, reason = "it stands in for a function that waits")]
-async fn is_node(_: &rumormill_transport_api::Addr, _: Timeouts) -> bool {
+async fn is_node(
+    _: &rumormill_transport_api::Addr,
+    _: &super::identity::Identity,
+    _: Timeouts,
+) -> bool {
     false
 }

@@ -7,7 +7,7 @@ use std::{
 
 use rumormill_host::{
     Secret, Setup, SetupError,
-    config::{Loaded, Sources},
+    config::{Loaded, Sources, Tls},
     tickets::{Invitation, ParseError, StateDir},
 };
 use rumormill_registry::Registry;
@@ -98,6 +98,7 @@ impl GivenInvitation {
         dir.check_not_running(&invitation)?;
         let name = state::text(options.sources, "node.name").filter(|name| !name.is_empty());
         options.setup.name = options.setup.name.take().or_else(|| name.map(Into::into));
+        options.setup.tls = Tls::of(options.sources);
         let registry = Registry::linked()?;
         if !dir.config_file().exists() {
             options.rehearse(&invitation, &registry)?;

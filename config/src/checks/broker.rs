@@ -149,7 +149,7 @@ impl<K: ConfigKind> Checks<'_, K> {
 
     /// Checks that each client that a topic admits can prove who it is at one of the addresses.
     fn check_access(&mut self, addrs: &[Addr]) {
-        let BrokerKeys { ca, cert, key, listen, .. } = K::BROKER_KEYS;
+        let BrokerKeys { certificates: [ca, cert, key], listen, .. } = K::BROKER_KEYS;
         let certificates = self.draft.hosted().certificates.clone();
         if self.invalid_keys.contains(listen) {
             return;

@@ -8,6 +8,7 @@ use rumormill_transport_api::{
 
 use super::{Checks, ListenAddr};
 use crate::{
+    Tls,
     draft::Draft,
     files::NEW_INVITATION,
     problem::{Fault, Severity},
@@ -220,6 +221,7 @@ impl Checks<'_, Draft> {
         self.check_schemes();
         self.check_confidential();
         self.check_post_quantum();
+        self.check_mutual_tls();
         self.check_advertised();
         let listeners = self.listeners();
         self.check_listeners(listeners);
@@ -328,6 +330,26 @@ impl Checks<'_, Draft> {
                     let problem = "which others can read, because endpoint.signing is \"always\", \
                                    but endpoint.confidential is true; use \"unless-secure\", or a \
                                    transport that encrypts"
+                        .into();
+                    self.reject_item(key, index, addr, Fault::Contradiction { problem });
+                }
+            }
+        }
+    }
+
+    fn check_mutual_tls(&mut self) {
+        let tls = self.draft.tls.clone();
+        let has_files = self.has_certificates(Tls::KEYS, &tls.certificates());
+        if !has_files && (tls.required || !tls.names.is_empty()) {
+            let key = if tls.required { "tls.required" } else { "tls.names" };
+            let problem = "but the node has no certificate; set tls.ca, tls.cert and tls.key";
+            return self.reject_beside(key, "tls.cert", problem);
+        }
+        for key in ["listen", "advertise", "join"].into_iter().filter(|_| tls.required) {
+            for (index, addr) in self.addrs(key).iter().enumerate() {
+                if self.describe(addr).is_some_and(|info| !info.supports_mutual_tls()) {
+                    let problem = "which has no mutual TLS, but tls.required is true; use tls, \
+                                   quic, or wss and wt without the options ca and cert_hash"
                         .into();
                     self.reject_item(key, index, addr, Fault::Contradiction { problem });
                 }

@@ -203,6 +203,29 @@ pub(crate) const fn file(one: &'static str, example: &'static str) -> ValueParse
     }
 }
 
+/// A DNS name or a URI, as certificates have them, with a wildcard where mutual TLS knows one.
+pub(crate) const fn certified_name() -> ValueParser<Box<str>> {
+    ValueParser {
+        one: "a DNS name or a URI",
+        many: "DNS names and URIs",
+        example: "*.orders.example.com",
+        parse: |text| {
+            let is_valid = if text.contains("://") {
+                let fixed = text.strip_suffix("/*").unwrap_or(text);
+                fixed.chars().all(|c| c.is_ascii_graphic() && c != '*')
+            } else {
+                let fixed = text.strip_prefix("*.").unwrap_or(text);
+                let is_part = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+                fixed.chars().all(is_part) && fixed.contains(char::is_alphabetic) || text == "*"
+            };
+            let problem = "is no DNS name or URI; a * stands alone, for the first label of a DNS \
+                           name, or behind the last / of a URI";
+            is_valid.then(|| text.into()).ok_or_else(|| problem.into())
+        },
+        show: |name| name.to_string(),
+    }
+}
+
 pub(crate) const fn network() -> ValueParser<IpNetwork> {
     ValueParser {
         one: "a network",

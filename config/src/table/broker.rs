@@ -77,9 +77,11 @@ macro_rules! paths {
             listen: concat!($section, ".listen"),
             #[cfg(feature = "nats")]
             uplink: concat!($section, ".uplink"),
-            ca: concat!($section, ".ca"),
-            cert: concat!($section, ".cert"),
-            key: concat!($section, ".key"),
+            certificates: [
+                concat!($section, ".ca"),
+                concat!($section, ".cert"),
+                concat!($section, ".key"),
+            ],
             memory: concat!($section, ".memory"),
             publish_window: concat!($section, ".publish_window"),
         }

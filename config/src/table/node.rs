@@ -13,8 +13,8 @@ use crate::{
     preset::PRESETS,
     rule::{
         Boolean, DurationRange, FloatRange, IntegerRange, Letters, ListOf, NoDefault, OneOf,
-        OrKeyword, Secrets, SizeRange, Text, UnlessEmpty, address, directory, file, network, node,
-        scheme, source,
+        OrKeyword, Secrets, SizeRange, Text, UnlessEmpty, address, certified_name, directory, file,
+        network, node, scheme, source,
     },
     tags::Tags,
 };
@@ -73,6 +73,20 @@ pub(super) const ADMISSION: &[Key<Draft>] = keys! {
         "The file of an issuer's key. With it this node issues its own ticket, and invites, renews and removes members.";
     "admission.permissive", Live UnlessEmpty(Boolean), |c| c.admission.permissive,
         "With true, the node presents its ticket, but admits every node. Set it only while an open cluster moves to a secret.";
+};
+
+pub(super) const TLS: &[Key<Draft>] = keys! {
+    Draft:
+    "tls.ca", Restart OrKeyword(OFF, file("the path of a file of certificates", "/etc/rumormill/ca.pem")), |c| c.tls.ca,
+        "Certificates of the authorities that certify nodes, in PEM. With these three files, nodes use mutual TLS over tls, quic, wss and wt: both sides of a conn need a certificate there. The files are read again when they change.";
+    "tls.cert", Restart OrKeyword(OFF, file("the path of a certificate's file", "/etc/rumormill/node.pem")), |c| c.tls.cert,
+        "The certificate of the node, and those between it and an authority, in PEM. It needs a DNS name or a URI, and no address.";
+    "tls.key", Restart OrKeyword(OFF, file("the path of a certificate's secret key", "/etc/rumormill/node-key.pem")), |c| c.tls.key,
+        "The secret key of that certificate, in PEM; only the owner of the file may read it.";
+    "tls.names", Restart list(certified_name()), |c| c.tls.names,
+        "The accepted names: a peer's certificate needs one of these DNS names or URIs. In \"*.example.com\" the * stands for one label, in \"spiffe://example.com/orders/*\" for the rest of the path, and alone for any name. Empty: the first name in tls.cert.";
+    "tls.required", Restart Boolean, |c| c.tls.required,
+        "Whether the node refuses all transports without mutual TLS, so that a peer without a certificate never reaches its handshake. Set it last, once all nodes and clients have certificates.";
 };
 
 pub(super) const STATE: &[Key<Draft>] = keys! {

@@ -11,6 +11,7 @@ use crate::{
     conn::run_connection,
     endpoint::Endpoint,
     error::Error,
+    features::Features,
     frame::Lane,
     handshake::{self, Established, conn::HandshakeConn},
     limits::conn::LimitReached,
@@ -27,6 +28,15 @@ impl Endpoint {
     /// does not.
     pub fn uses_relays(&self) -> bool {
         !self.inner.config.confidential || self.inner.has_session_keys()
+    }
+
+    /// Whether this endpoint takes conns from `relay`. A relayed peer shows no certificate, so an endpoint that
+    /// requires one relies on the relay to have required it.
+    pub fn accepts_relay(&self, relay: NodeId) -> bool {
+        !self.inner.config.require_mutual_tls
+            || self
+                .peer_features(relay)
+                .is_some_and(|it| it.contains(Features::REQUIRES_MUTUAL_TLS))
     }
 
     /// Authenticates `node` over a conn that another member relays, and keeps the conn for its

@@ -313,6 +313,7 @@ impl EndpointInner {
         };
         let dialled = timeout_at(deadline, dialling).await;
         let conn = dialled.map_err(|_| Error::Timeout { addr: addr.clone(), after })??;
+        self.check_certificate(&conn.info)?;
         trial::run(HandshakeConn::new(self, conn), addr, member, probes, deadline).await
     }
 }

@@ -79,6 +79,8 @@ pub(crate) enum HandshakeError {
     Ended,
     /// This host cannot send now.
     LocalFault(TransportError),
+    /// The peer's transport has refused the certificate of this side, which shows only after the dial.
+    CertificateRefused(TransportError),
     /// Nothing listens at the peer's address. Over datagrams, that shows only after the dial.
     NoListener,
     /// The peer has sent a record of TLS where a message should begin.
@@ -274,6 +276,8 @@ impl<'a> HandshakeConn<'a> {
             HandshakeError::NoListener
         } else if error.is_local_fault() {
             HandshakeError::LocalFault(error)
+        } else if matches!(error, TransportError::Refused { .. }) {
+            HandshakeError::CertificateRefused(error)
         } else {
             HandshakeError::Ended
         }

@@ -85,6 +85,7 @@ pub(super) fn dial_error(addr: &Addr, error: HandshakeError, after: Duration) ->
         HandshakeError::Denied(node, why) => return Error::Denied { node, why },
         HandshakeError::NoRoom(error) => return error,
         HandshakeError::LocalFault(error) => return error.into(),
+        HandshakeError::CertificateRefused(error) => return error.into(),
         HandshakeError::Ended => NoPeer::HungUp,
         HandshakeError::NoListener => NoPeer::NoListener,
         HandshakeError::ProbeLost => NoPeer::ProbeLost,

@@ -106,6 +106,7 @@ async fn authenticate_dialer(
         HandshakeError::Silent
         | HandshakeError::Ended
         | HandshakeError::LocalFault(_)
+        | HandshakeError::CertificateRefused(_)
         | HandshakeError::NoListener
         | HandshakeError::ProbeLost
         | HandshakeError::Tls

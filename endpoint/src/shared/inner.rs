@@ -16,7 +16,8 @@ use rumormill_primitives::{
 };
 use rumormill_registry::Registry;
 use rumormill_transport_api::{
-    Addr, AddrUse, AnyTransport, Error as TransportError, HostPort, NodeId, Transport,
+    Addr, AddrUse, AnyTransport, Error as TransportError, HostPort, Info, NodeId, PeerIdentity,
+    Transport,
 };
 use tokio::{
     sync::{Semaphore, broadcast, mpsc},
@@ -204,6 +205,25 @@ impl EndpointInner {
         features.difference(*self.masked_features.get_or_init(Features::default))
     }
 
+    /// Returns the features by which handshakes state the role of this node.
+    pub(crate) fn role(&self) -> Features {
+        let role = self.role.get().copied().unwrap_or_default();
+        if self.config.require_mutual_tls {
+            role.union(Features::REQUIRES_MUTUAL_TLS)
+        } else {
+            role
+        }
+    }
+
+    /// Refuses a conn whose peer has shown no certificate, if one is required. A plug-in may wrap a transport
+    /// with TLS, and build it without the certificates.
+    pub(crate) fn check_certificate(&self, info: &Info) -> Result<(), Error> {
+        if self.config.require_mutual_tls && !matches!(info.proof, Some(PeerIdentity::Name(_))) {
+            return Err(Error::NoMutualTls { addr: info.remote.clone() });
+        }
+        Ok(())
+    }
+
     /// Returns a random number for a handshake. It is marked if this node agrees on session keys.
     pub(crate) fn new_nonce(&self) -> Nonce {
         let mut nonce = self.rng().random();
@@ -237,13 +257,17 @@ impl EndpointInner {
     }
 
     /// Returns the transport of `addr`. It is an error if the endpoint is confidential, and neither
-    /// the transport nor the endpoint encrypts.
+    /// the transport nor the endpoint encrypts, or if it lacks the mutual TLS that is required.
     pub(crate) fn transport(&self, addr: &Addr) -> Result<AnyTransport, Error> {
         let transport = self.registry.transport(addr.scheme())?;
         let caps = transport.caps();
         let is_readable = !self.has_session_keys() && !caps.secure && !caps.local_only;
         if self.config.confidential && is_readable {
             Err(Error::Confidential { addr: addr.clone() })
+        } else if self.config.require_mutual_tls
+            && !transport.describe_addr(addr).is_ok_and(|info| info.supports_mutual_tls())
+        {
+            Err(Error::NoMutualTls { addr: addr.clone() })
         } else {
             Ok(transport)
         }

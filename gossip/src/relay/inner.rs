@@ -189,7 +189,11 @@ impl RelayInner {
     /// Handles a message that a relay has passed on to this member.
     fn deliver(self: &Arc<Self>, relay: NodeId, message: RelayMessage) {
         let key = ConnKey { relay, node: message.node, id: message.conn };
-        if message.body == Body::Open {
+        if !self.endpoint.accepts_relay(relay) {
+            // Without its conn, a further message is answered as that of an unknown one.
+            tracing::debug!(%relay, "the relay does not require mutual TLS");
+            self.remove(&key);
+        } else if message.body == Body::Open {
             return match self.accept(key) {
                 Ok(()) => (),
                 Err(why) => self.send_to_relay(key, Body::Close(why)),

@@ -166,7 +166,10 @@ impl Node {
 pub(super) fn further_transports(registry: &Registry) -> rumormill_registry::Result<Registry> {
     let further = Registry::of(registry.factories().copied())?;
     for scheme in registry.schemes() {
-        further.configure(scheme, registry.context(scheme)?)?;
+        let mut context = registry.context(scheme)?;
+        // A broker has certificates of its own.
+        context.extensions.remove::<crate::config::MutualTls>();
+        further.configure(scheme, context)?;
     }
     Ok(further)
 }

@@ -9,7 +9,7 @@ use std::{
 
 use rumormill_discovery::{AnySource, Source};
 use rumormill_endpoint::{Clock, Inbox};
-use rumormill_identity::SecretKey;
+use rumormill_identity::{PkiFiles, SecretKey};
 use rumormill_node::{Admission, Client, StartOptions};
 use rumormill_protocol::{Interceptor, Propagator, Protocol, nest};
 use rumormill_registry::Registry;
@@ -165,6 +165,25 @@ impl NodeBuilder {
     /// after a restart. The start creates it. By default the node writes no files.
     pub fn state_dir(self, path: impl AsRef<Path>) -> Self {
         self.set_text("node.state_dir", path.as_ref().display().to_string())
+    }
+
+    /// Turns on mutual TLS between nodes, with the certificates of an authority. The files are read again when they
+    /// change. A peer's certificate needs one of `names`, as the key `tls.names` describes them.
+    ///
+    /// ```no_run
+    /// use rumormill::{Admission, Node, identity::PkiFiles};
+    ///
+    /// let files = PkiFiles { ca: "ca.crt".into(), cert: "tls.crt".into(), key: "tls.key".into() };
+    /// let builder = Node::builder("orders", Admission::Open)
+    ///     .listen("tls://0.0.0.0:7946")
+    ///     .mutual_tls(files, &["spiffe://example.com/orders/*"])
+    ///     .set("tls.required", true); // refuses all other transports
+    /// ```
+    pub fn mutual_tls(mut self, files: PkiFiles, names: &[&str]) -> Self {
+        self.values.extend("tls.names", names.iter().map(ToString::to_string));
+        self.set_text("tls.ca", files.ca.display().to_string())
+            .set_text("tls.cert", files.cert.display().to_string())
+            .set_text("tls.key", files.key.display().to_string())
     }
 
     /// Sets the transports, none of which may have been built yet. The default is all that the program

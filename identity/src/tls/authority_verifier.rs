@@ -70,7 +70,7 @@ impl ServerCertVerifier for AuthorityVerifier {
 
 /// Overrules the `error` of a verifier, if its only cause is that the peer shows one of the `authorities` as its own
 /// certificate. `openssl req -x509` marks each certificate as that of an authority, and OpenSSL and Go accept it so.
-fn accept_authority(
+pub(super) fn accept_authority(
     error: Error,
     certificate: &CertificateDer<'_>,
     authorities: &[Vec<u8>],

@@ -19,7 +19,10 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use super::{AuthorityVerifier, CertificateFiles, CertificatePaths, Trust, server_verifier};
+use super::{
+    AuthorityVerifier, CertificateFiles, CertificatePaths, DialerVerifier, Trust, dialer_verifier,
+    mutual::PeerVerifier, server_verifier,
+};
 use crate::{Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
 
 /// Credentials that are replaced while transports use them, since certificates expire sooner than a program
@@ -42,6 +45,8 @@ struct Current {
     verifier: Arc<dyn ClientCertVerifier>,
     /// `None` without authorities.
     server_verifier: Option<AuthorityVerifier>,
+    /// Only for mutual TLS between nodes.
+    peers: Option<PeerVerifier>,
 }
 
 /// The dialer's side. It is a type of its own, since the traits of both sides have methods of the same names.
@@ -55,7 +60,7 @@ impl LiveCredentials {
     /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them. Its key is
     /// `ca`, `cert` or `key`.
     pub fn new(credentials: Credentials) -> Result<Self> {
-        Ok(Self(Arc::new(RwLock::new(Source::Memory(Current::new(credentials)?)))))
+        Ok(Self(Arc::new(RwLock::new(Source::Memory(Current::new(credentials)?.into())))))
     }
 
     /// Reads the files for the node with `key`. A thread reads them again about a second after a change, or
@@ -79,7 +84,28 @@ impl LiveCredentials {
     /// As for [`new`](Self::new), and if a file cannot be read.
     pub fn from_files(files: &PkiFiles, key: &SecretKey) -> Result<Self> {
         let node = key.node();
-        let files = CertificateFiles::load(paths(files), move |read| Current::of_node(node, read))?;
+        Self::load(files, move |read| Current::of_node(node, read))
+    }
+
+    /// Reads the files for mutual TLS between nodes, which verifies peers with what `peers` returns.
+    pub(super) fn with_peers(
+        files: &PkiFiles,
+        peers: impl Fn(Arc<Credentials>) -> Result<PeerVerifier> + Send + 'static,
+    ) -> Result<Self> {
+        Self::load(files, move |read| {
+            let current = Current::of_node(read.node, read)?;
+            let dialers =
+                DialerVerifier { needs_name: false, ..dialer_verifier(&read.authorities)? };
+            let peers = Some(peers(current.credentials.clone())?);
+            Ok(Current { verifier: Arc::new(dialers), peers, ..current })
+        })
+    }
+
+    fn load(
+        files: &PkiFiles,
+        build: impl Fn(&Credentials) -> Result<Current> + Send + 'static,
+    ) -> Result<Self> {
+        let files = CertificateFiles::load(paths(files), move |read| build(read).map(Arc::new))?;
         Ok(Self(Arc::new(RwLock::new(Source::Files(files)))))
     }
 
@@ -89,7 +115,7 @@ impl LiveCredentials {
     pub fn following(&self, files: &PkiFiles) -> Self {
         let first = self.current();
         let node = first.credentials.node;
-        let build = move |read: &Credentials| Current::of_node(node, read);
+        let build = move |read: &Credentials| Current::of_node(node, read).map(Arc::new);
         let files =
             CertificateFiles::follow(paths(files), first.clone(), Some(&first.credentials), build);
         Self(Arc::new(RwLock::new(Source::Files(files))))
@@ -163,19 +189,20 @@ impl LiveCredentials {
 }
 
 impl Current {
-    fn new(credentials: Credentials) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self {
+    fn new(credentials: Credentials) -> Result<Self> {
+        Ok(Self {
             resolver: super::certified(&credentials)?,
             verifier: super::client_verifier(&credentials)?,
             server_verifier: match Trust::of(&credentials) {
                 Trust::Names => Some(server_verifier(&credentials.authorities)?),
                 Trust::Nodes => None,
             },
+            peers: None,
             credentials: credentials.into(),
-        }))
+        })
     }
 
-    fn of_node(node: NodeId, read: &Credentials) -> Result<Arc<Self>> {
+    fn of_node(node: NodeId, read: &Credentials) -> Result<Self> {
         Self::new(Credentials {
             node,
             chain: read.chain.clone(),
@@ -221,7 +248,10 @@ impl ClientCertVerifier for LiveCredentials {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> std::result::Result<ClientCertVerified, Error> {
-        self.current().verifier.verify_client_cert(end_entity, intermediates, now)
+        let current = self.current();
+        let verified = current.verifier.verify_client_cert(end_entity, intermediates, now)?;
+        current.peers.iter().try_for_each(|peers| peers.verify_names(end_entity))?;
+        Ok(verified)
     }
 
     fn verify_tls12_signature(
@@ -267,6 +297,10 @@ impl ServerCertVerifier for Dialer {
         now: UnixTime,
     ) -> std::result::Result<ServerCertVerified, Error> {
         let current = self.0.current();
+        if let Some(peers) = &current.peers {
+            peers.verify_listener(end_entity, intermediates, now)?;
+            return Ok(ServerCertVerified::assertion());
+        }
         // The dial reports the name as proven, so a replacement without authorities trusts no listener.
         let verifier = current.server_verifier.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)

@@ -39,6 +39,9 @@ pub struct Setup {
     pub advertise: Vec<Addr>,
     /// The kind of network. The default is that of the node that has invited, or else `Lan`.
     pub preset: Option<Preset>,
+    /// Mutual TLS, which an invited node needs already to ask for its ticket. The default is that of the
+    /// directory's configuration, or none.
+    pub tls: config::Tls,
 }
 
 /// Why a state directory was not filled or reset. It is as it was, unless the variant says otherwise.
@@ -205,7 +208,7 @@ impl StateDir {
         let default_name = resident.own_name().unwrap_or_else(|| setup.default_name.clone());
         let setup = Setup { default_name, ..setup.clone() };
         setup.with_listen_of(&resident).check_addresses(&registry, |_| true)?;
-        let mut client = Client::new(invitation, registry);
+        let mut client = Client::new(invitation, registry, &self.tls_for(&setup))?;
         let issued = Box::pin(self.redeem(&mut client, invitation, &setup, &resident)).await;
         match (issued, &resident.ticket) {
             (Ok(issued), _) => Ok(self.save(issued, invitation, &setup, &resident, client)?),
@@ -221,6 +224,13 @@ impl StateDir {
             (Err(_), Err(why)) if is_used_here => Err(SetupError::UsedHere { why: *why }),
             (Err(error), _) => Err(error),
         }
+    }
+
+    fn tls_for(&self, setup: &Setup) -> config::Tls {
+        if setup.tls.cert.is_some() {
+            return setup.tls.clone();
+        }
+        config::Tls::of(&config::Sources { file: Some(self.config_file()), ..Default::default() })
     }
 
     /// Refuses an invitation that could change the files of a running node.

@@ -111,6 +111,7 @@ pub(crate) fn dial_reason(addr: &Addr, error: &Error) -> String {
 fn named_addr(error: &Error) -> Option<&Addr> {
     match error {
         Error::Confidential { addr }
+        | Error::NoMutualTls { addr }
         | Error::NoPeer { addr, .. }
         | Error::Refused { addr, .. }
         | Error::Timeout { addr, .. } => Some(addr),

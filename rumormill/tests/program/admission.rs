@@ -1,6 +1,7 @@
 //! Admission as operators see it: the four commands, tickets and lists in files, and defaults.
 
 mod joining;
+mod mutual_tls;
 mod remedies;
 
 use std::{fs, process::Command, thread, time::Duration};

@@ -93,6 +93,7 @@ async fn handshake(
     event_loop: Option<EventLoop>,
 ) -> Result<TlsConn> {
     let result = hello.into_stream(config.server.clone()).await;
+    let result = result.inspect_err(|error| config.tls.log_stream_refusal(&info.remote, error));
     let tls = result.map_err(|e| Error::io("shaking hands with a dialer", e))?;
     let (_, session) = tls.get_ref();
     if session.alpn_protocol() != Some(PROTOCOL) {

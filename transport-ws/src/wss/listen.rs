@@ -48,8 +48,9 @@ impl WssListener {
         settings: Settings,
         counters: Arc<Counters>,
     ) -> Result<Self> {
-        let web =
-            settings.web.clone().map(|files| WebCertificate::load(files, HTTP)).transpose()?;
+        // With mutual TLS, the certificate for browsers would admit dialers that show none.
+        let web = settings.web.clone().filter(|_| !config.nodes.tls.is_mutual());
+        let web = web.map(|files| WebCertificate::load(files, HTTP)).transpose()?;
         let web = web.map(|web| web.monitored_by(&config.expiry));
         let ws = settings.ws;
         let socket = ListeningSocket::bind(FACTORY.scheme, at, ws.tcp, counters.clone()).await?;
@@ -92,6 +93,8 @@ impl Shared {
         let web = self.web.as_ref().filter(|_| !is_node);
         let server = web.map_or_else(|| self.config.server.clone(), WebCertificate::server);
         let tls = hello.into_stream(server).await;
+        let tls =
+            tls.inspect_err(|error| self.config.nodes.tls.log_stream_refusal(&info.remote, error));
         let mut tls = tls.map_err(|e| Error::io("shaking hands with a dialer", e))?;
         if web.is_none() {
             let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default();

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
+use rumormill_config::Tls;
 use rumormill_endpoint::{self as endpoint, Endpoint, Jitter, Retry, Tickets};
 use rumormill_identity::{PublicKey, SecretKey};
 use rumormill_protocol::{CallError, Protocols, TICKETS_PROTOCOL};
@@ -24,6 +25,7 @@ use crate::{
 pub(super) struct Client<'a> {
     invitation: &'a Invitation,
     registry: Arc<Registry>,
+    requires_mutual_tls: bool,
     /// The addresses of the invitation that this program may dial.
     pub(super) addresses: Vec<Addr>,
     /// Whether a request has got no reply, so that the issuer may have noted a ticket.
@@ -38,12 +40,23 @@ enum Failure {
 }
 
 impl<'a> Client<'a> {
-    pub(super) fn new(invitation: &'a Invitation, registry: Registry) -> Self {
+    pub(super) fn new(
+        invitation: &'a Invitation,
+        registry: Registry,
+        tls: &Tls,
+    ) -> Result<Self, SetupError> {
+        tls.configure(&registry).map_err(|error| failed(&error))?;
         let registry = registry.with_credentials(invitation.key().credentials().into());
         // Another machine has chosen them, so none may start a program.
         let is_usable = |addr: &&Addr| registry.check_addr(addr, AddrUse::DialReceived).is_ok();
         let addresses = invitation.addresses.iter().filter(is_usable).cloned().collect();
-        Self { invitation, registry: registry.into(), addresses, is_uncertain: false }
+        Ok(Self {
+            invitation,
+            registry: registry.into(),
+            requires_mutual_tls: tls.required,
+            addresses,
+            is_uncertain: false,
+        })
     }
 
     /// Listens for a moment at those addresses that are ports of this machine.
@@ -102,6 +115,7 @@ impl<'a> Client<'a> {
         let config = endpoint::Config {
             ticket: invitation.ticket.clone(),
             timeouts: Timeouts::wan(),
+            require_mutual_tls: self.requires_mutual_tls,
             ..endpoint::Config::new(&invitation.cluster, admission)
         };
         let started = Endpoint::start(self.registry.clone(), invitation.key(), config);

@@ -1,13 +1,15 @@
 //! The file `node.toml` of a state directory, which operators may have edited.
 
+use std::path;
+
 use encoding_rs::UTF_8;
-use rumormill_config::Value;
+use rumormill_config::{Tls, Value};
 use rumormill_transport_api::{Addr, NodeId};
 use toml::de::{DeTable, DeValue};
 
 use super::Setup;
 
-/// The text of a configuration. It names no files, so the directory can be moved.
+/// The text of a configuration. It names no files of its directory, so the directory can be moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConfigFile(pub(super) String);
 
@@ -26,13 +28,14 @@ impl ConfigFile {
         Self(format!(
             "# `rumormill node` reads this file. `rumormill config reference` lists all keys.\n\
              listen = {}\nadvertise = {}\njoin = {}\n\n\
-             [node]\ncluster = {}\n{name}preset = {}\n\n[admission]\nissuers = {}\n",
+             [node]\ncluster = {}\n{name}preset = {}\n\n[admission]\nissuers = {}\n{}",
             list(&setup.listen),
             list(&setup.advertise),
             list(join),
             text(cluster),
             text(preset),
             list(issuers),
+            tls_section(&setup.tls).unwrap_or_default(),
         ))
     }
 
@@ -80,6 +83,15 @@ impl ConfigFile {
             Err(_) => (),
         }
     }
+}
+
+fn tls_section(tls: &Tls) -> Option<String> {
+    let mut section = "\n[tls]\n".to_owned();
+    for (key, file) in [("ca", &tls.ca), ("cert", &tls.cert), ("key", &tls.key)] {
+        let file = path::absolute(file.as_ref()?).ok()?;
+        section += &format!("{key} = {}\n", Value::Text(file.to_string_lossy().into()));
+    }
+    Some(format!("{section}names = {}\nrequired = {}\n", list(&tls.names), tls.required))
 }
 
 fn list(items: &[impl ToString]) -> Value {

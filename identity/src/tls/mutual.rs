@@ -1,0 +1,194 @@
+//! Mutual TLS between nodes, with the certificates of the operator's authority.
+//!
+//! Nodes dial IP addresses, so both sides check a certificate against a list of names instead of the address. Such a
+//! certificate proves no node id, whatever its key is. The handshake of the endpoint proves that inside, and encrypts.
+
+use std::sync::Arc;
+
+use rumormill_primitives::{LogLimiter, sync::Mutex};
+use rumormill_transport_api::{self as api, Addr, Context, Credentials, PeerIdentity};
+use rustls::{
+    CertificateError, Error, RootCertStore,
+    client::verify_server_cert_signed_by_trust_anchor,
+    crypto::WebPkiSupportedAlgorithms,
+    pki_types::{CertificateDer, UnixTime},
+    server::ParsedCertificate,
+};
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::{
+    LiveCredentials, algorithms::name_algorithm, authority_verifier::accept_authority, provider,
+    roots,
+};
+use crate::PkiFiles;
+
+/// In the extensions of a transport, this takes the place of the node's key in TLS.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct MutualTls {
+    live: LiveCredentials,
+    log: RefusalLog,
+}
+
+/// Strangers cause the warnings of refusals, so their number is limited.
+type RefusalLog = Arc<Mutex<LogLimiter<String>>>;
+
+/// Checks the names of peers, and the chains of listeners. rustls checks those only together with one name.
+#[derive(Debug)]
+pub(super) struct PeerVerifier {
+    patterns: Vec<Box<str>>,
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+    credentials: Arc<Credentials>,
+    log: RefusalLog,
+}
+
+impl MutualTls {
+    /// Reads and follows the files. Peers need a name that matches one of `patterns`. If there is none, they need
+    /// the first name of this side's certificate.
+    ///
+    /// # Errors
+    /// As for [`LiveCredentials::from_files`].
+    pub fn from_files(files: &PkiFiles, patterns: &[Box<str>]) -> api::Result<Self> {
+        let log = Arc::new(Mutex::new(LogLimiter::new(MAX_LOGGED_KINDS)));
+        let patterns = patterns.to_vec();
+        let shared = log.clone();
+        let peers = move |own| PeerVerifier::new(own, patterns.clone(), shared.clone());
+        Ok(Self { live: LiveCredentials::with_peers(files, peers)?, log })
+    }
+
+    /// Returns the context from which TLS is configured in place of `of_node`.
+    pub(super) fn context(&self, of_node: &Context) -> Context {
+        let mut context = of_node.clone();
+        context.extensions.remove::<Self>();
+        self.live.add_to(&mut context);
+        context
+    }
+
+    pub(super) fn log_refusal(&self, addr: &Addr, error: &api::Error) {
+        let (what, problem) = match error {
+            api::Error::Refused { problem } => ("a peer has refused our certificate", problem),
+            api::Error::Unproven { problem, .. } => ("refused the certificate of a peer", problem),
+            _ => return,
+        };
+        // Each dial has another port, and a problem may end with the time.
+        let host = addr.to_string().rsplit_once(':').map(|(host, _)| host.to_owned());
+        let kind = format!("{host:?} {problem:.30}");
+        if let Some(unlogged) = self.log.lock().admit(kind, Instant::now()) {
+            warn!(%addr, "{what}: {problem}{unlogged}");
+        }
+    }
+}
+
+impl PeerVerifier {
+    fn new(
+        credentials: Arc<Credentials>,
+        mut patterns: Vec<Box<str>>,
+        log: RefusalLog,
+    ) -> api::Result<Self> {
+        if patterns.is_empty() {
+            // Further names, such as localhost, may be in the certificates of other services, too.
+            patterns
+                .extend(credentials.chain.first().and_then(|own| names(own).into_iter().next()));
+        }
+        let roots = roots(&credentials.authorities)?;
+        let algorithms = provider().signature_verification_algorithms;
+        Ok(Self { patterns, roots, algorithms, credentials, log })
+    }
+
+    pub(super) fn verify_listener(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let algorithms = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            algorithms,
+        )
+        .or_else(|error| accept_authority(error, certificate, &self.credentials.authorities))
+        .map_err(name_algorithm)?;
+        self.verify_names(certificate)
+    }
+
+    pub(super) fn verify_names(&self, certificate: &[u8]) -> Result<(), Error> {
+        let names = names(certificate);
+        if names.iter().any(|name| self.patterns.iter().any(|pattern| matches(pattern, name))) {
+            return Ok(());
+        }
+        // Only this error tells the peer the reason, and it has no room for the names.
+        if let Some(unlogged) = self.log.lock().admit(names.concat(), Instant::now()) {
+            let accepted = &self.patterns;
+            warn!(?names, ?accepted, "tls.names accepts no name in a peer's certificate{unlogged}");
+        }
+        Err(CertificateError::ApplicationVerificationFailure.into())
+    }
+}
+
+/// Returns the name that a verified certificate proves: the `expected` one if it has that, or else its first.
+pub(super) fn identity(
+    certificates: &[CertificateDer<'_>],
+    expected: Option<&str>,
+) -> Option<PeerIdentity> {
+    let mut names = names(certificates.first()?).into_iter();
+    names.find(|name| expected.is_none_or(|it| matches(it, name))).map(PeerIdentity::Name)
+}
+
+/// Returns the URIs of a certificate, and then its DNS names.
+fn names(certificate: &[u8]) -> Vec<Box<str>> {
+    let der = CertificateDer::from(certificate);
+    let Ok(certificate) = webpki::EndEntityCert::try_from(&der) else { return Vec::new() };
+    certificate.valid_uri_names().chain(certificate.valid_dns_names()).map(Into::into).collect()
+}
+
+/// A `*` stands for any name, for the first label of a DNS name, or for the rest of a URI's path.
+fn matches(pattern: &str, name: &str) -> bool {
+    if pattern == "*" {
+        true
+    } else if name.contains(':') {
+        pattern.strip_suffix('*').map_or(pattern == name, |start| {
+            start.ends_with('/') && name.len() > start.len() && name.starts_with(start)
+        })
+    } else if let Some(domain) = pattern.strip_prefix("*.") {
+        name.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
+    } else {
+        pattern.eq_ignore_ascii_case(name)
+    }
+}
+
+/// How many peers the log tells apart.
+const MAX_LOGGED_KINDS: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_stands_for_one_label_or_the_rest_of_a_path() {
+        for (pattern, name, expected) in [
+            ("a.example", "A.Example", true),
+            ("a.example", "*.example", false),
+            ("*.example", "*.example", true),
+            ("*.example", "a.example", true),
+            ("*.example", "a.b.example", false),
+            ("*.example", "example", false),
+            ("*.example", "spiffe://other/a.example", false),
+            ("spiffe://corp/orders", "spiffe://corp/orders", true),
+            ("spiffe://corp/orders", "spiffe://corp/Orders", false),
+            ("spiffe://corp/orders", "spiffe://corp/orders/a", false),
+            ("spiffe://corp/orders/*", "spiffe://corp/orders/a/b", true),
+            ("spiffe://corp/orders/*", "spiffe://corp/orders/", false),
+            ("spiffe://corp/orders/*", "spiffe://corp/orders2/a", false),
+            ("spiffe://corp*", "spiffe://corp.other/a", false),
+            ("*", "spiffe://corp/a", true),
+        ] {
+            assert_eq!(matches(pattern, name), expected, "{pattern} and {name}");
+        }
+    }
+}
