@@ -79,6 +79,19 @@ class Templates(Case):
         for settings, seconds in cases:
             self.assertEqual(self.pod({"settings": settings})["spec"]["terminationGracePeriodSeconds"], seconds)
 
+    def test_mutual_tls_mounts_its_secret_and_drops_udp_once_it_is_required(self) -> None:
+        for required, listeners, sources in [(False, 2, 2), (True, 1, 1)]:
+            values = {"tls": {"secretName": "certs", "names": ["*.a.example"], "required": required}}
+            config_map = next(it for it in self.render(values) if it["kind"] == "ConfigMap")
+            config = tomllib.loads(config_map["data"]["node.toml"])
+            self.assertEqual((len(config["listen"]), len(config["discover"])), (listeners, sources))
+            self.assertEqual((config["tls"]["names"], config["tls"]["required"]), (["*.a.example"], required))
+            spec = self.pod(values)["spec"]
+            volume = next(it for it in spec["volumes"] if it["name"] == "tls")
+            mount = next(it for it in spec["containers"][0]["volumeMounts"] if it["name"] == "tls")
+            self.assertEqual(volume["secret"]["secretName"], "certs")
+            self.assertEqual(config["tls"]["key"], mount["mountPath"] + "/tls.key")
+
     def test_numbers_keep_their_digits(self) -> None:
         objects = {item["kind"]: item for item in self.render({"image": {"tag": 1234567}, "cluster": 20261227})}
         image = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["image"]

@@ -17,6 +17,15 @@ cluster: ""
 # Empty: the name of the objects.
 secretName: ""
 
+# Mutual TLS between the nodes. docs/operate/mutual-tls.md has the steps for a release that runs.
+tls:
+  # The Secret with the keys `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes it. Empty: no mutual TLS.
+  secretName: ""
+  # The DNS names and URIs of which a peer needs one. Empty: the first name in `tls.crt`.
+  names: []
+  # Whether nodes refuse all other transports, so that they no longer use udp.
+  required: false
+
 # The address at which nodes listen, on the ports 7946 and 7947. "[::]" for IPv6.
 bind: 0.0.0.0
 

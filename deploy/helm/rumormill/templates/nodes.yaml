@@ -98,6 +98,9 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/rumormill, readOnly: true }
             - { name: secret, mountPath: /run/secrets/rumormill, readOnly: true }
+            {{- if (.Values.tls).secretName }}
+            - { name: tls, mountPath: /run/secrets/rumormill-tls, readOnly: true }
+            {{- end }}
             - { name: state, mountPath: /var/lib/rumormill }
             - { name: tmp, mountPath: /tmp }
       volumes:
@@ -105,6 +108,10 @@ spec:
           configMap: { name: {{ include "rumormill.name" $ | quote }} }
         - name: secret
           secret: { secretName: {{ include "rumormill.secretName" . | quote }}, defaultMode: 0440 }
+        {{- with (.Values.tls).secretName }}
+        - name: tls
+          secret: { secretName: {{ quote . }}, defaultMode: 0440 }
+        {{- end }}
         # A restarted container keeps its key. A new pod is a new node with the same name.
         - name: state
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
