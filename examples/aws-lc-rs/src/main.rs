@@ -8,6 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // This panics if both providers of rustls are on, as they are with rumormill's feature `ring`.
+    #[expect(deprecated, reason = "many programs and libraries still call it")]
     let _own = ClientConfig::builder()
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();

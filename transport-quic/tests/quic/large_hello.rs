@@ -82,7 +82,7 @@ async fn forward(socket: UdpSocket, listener: &Addr, fault: Fault) {
     let listener = listener.rest().parse().expect("a socket's address");
     let (mut dialer, mut delayed) = (listener, None);
     let mut buffer = vec![0; 1 << 16];
-    for number in 0.. {
+    for number in 0..=usize::MAX {
         let (len, from) = socket.recv_from(&mut buffer).await.expect("a packet");
         let to = if from == listener { dialer } else { listener };
         if from != listener {
