@@ -20,12 +20,18 @@ fn packets_follow_their_path() {
     });
 }
 
-/// The first flights of TLS are longer than a packet.
+/// The shares of ML-KEM are longer than a packet, in TLS and in the handshake of the nodes.
 #[test]
-fn handshakes_of_tls_pass_a_narrow_path() {
+fn handshakes_pass_a_narrow_path() {
     in_namespaces(NETWORK, || {
         set_limit(1280);
-        for listen in ["tls://127.0.0.1:0", "tls://[::1]:0", "wss://127.0.0.1:0"] {
+        for listen in [
+            "tls://127.0.0.1:0",
+            "tls://[::1]:0",
+            "wss://127.0.0.1:0",
+            "tcp://[::1]:0",
+            "ws://127.0.0.1:0",
+        ] {
             Runtime::new().unwrap().block_on(async {
                 let secret = Secret::generate();
                 let server = start(listen, secret.clone(), None).await;
