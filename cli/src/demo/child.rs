@@ -125,10 +125,7 @@ impl ChildNode {
     async fn on_command(&mut self, command: ChildCommand) -> Result<()> {
         match command {
             ChildCommand::StartRequests { to } => self.request_target = self.node_of(&to),
-            ChildCommand::Block(scheme) => {
-                self.switches.set(&scheme, Traffic::Blackholed);
-                return self.count("blocked".into());
-            }
+            ChildCommand::Block(scheme) => self.switches.set(&scheme, Traffic::Blackholed),
             ChildCommand::Count(when) => return self.count(when),
             ChildCommand::StopRequests => {
                 self.request_target = None;

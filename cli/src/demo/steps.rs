@@ -132,10 +132,8 @@ impl DemoRunner {
         self.note(format!("{busiest} of {seed} drops everything from now on, without an error"))?;
         self.send(SEED_NODE, &ChildCommand::Block(busiest.clone()));
         self.state.nodes[SEED_NODE].blocked = Some(busiest.clone());
-        self.wait_until(SHORT_TIMEOUT, &|state| {
-            state.nodes[SEED_NODE].bytes_received.contains_key(BLOCKED)
-        })
-        .await?;
+        // A packet that has passed just before the block may not be counted yet.
+        self.count_after(1, BLOCKED).await?;
         self.count_after(REPLIES, AFTER).await?;
 
         self.show_bytes(&busiest)?;
