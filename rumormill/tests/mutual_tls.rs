@@ -122,6 +122,19 @@ async fn both_sides_say_whose_certificate_is_wrong_and_why() {
 }
 
 #[tokio::test]
+async fn a_node_warns_of_its_own_certificate_if_its_authorities_refuse_that() {
+    let files = Files::new(&Authority::generate(), "a.nodes.example");
+    for is_foreign in [false, true] {
+        if is_foreign {
+            files.trust(&[&Authority::generate()]);
+        }
+        let warnings = Warnings::capture();
+        let _node = listening(files.builder(), "tls").await;
+        assert_eq!(!warnings.find(&["will refuse the certificate"]).is_empty(), is_foreign);
+    }
+}
+
+#[tokio::test]
 async fn nodes_with_and_without_certificates_refuse_each_other_over_tls() {
     let authority = Authority::generate();
     let files = Files::new(&authority, "a.nodes.example");

@@ -3,7 +3,7 @@
 use quinn::{Connection, ConnectionError};
 use rumormill_identity::tls::{alert_error, quic_alert, quic_check_error};
 use rumormill_transport_api::{Addr, Error};
-use rustls::pki_types::CertificateDer;
+use rustls::{AlertDescription, pki_types::CertificateDer};
 
 /// Returns the certificates that the peer has shown.
 pub(crate) fn certificates(connection: &Connection) -> Vec<CertificateDer<'static>> {
@@ -14,7 +14,10 @@ pub(crate) fn certificates(connection: &Connection) -> Vec<CertificateDer<'stati
 /// Returns why TLS has ended the connection with the peer at `addr`, on either side.
 pub(crate) fn refusal(addr: &Addr, error: &ConnectionError) -> Option<Error> {
     match error {
-        ConnectionError::ConnectionClosed(close) => quic_alert(close.error_code).map(alert_error),
+        // A refusal is final, but another dial may get past an internal error of the server.
+        ConnectionError::ConnectionClosed(close) => quic_alert(close.error_code)
+            .filter(|it| *it != AlertDescription::InternalError)
+            .map(alert_error),
         ConnectionError::TransportError(error) => {
             Some(quic_check_error(addr, quic_alert(error.code)?, &error.reason))
         }

@@ -61,9 +61,11 @@ pub fn alert_error(alert: AlertDescription) -> Error {
     use AlertDescription as Alert;
     let refused = |problem: &str| Error::Refused { problem: problem.into() };
     match alert {
-        Alert::AccessDenied => refused("its tls.names accepts no name in our certificate"),
+        Alert::AccessDenied => refused(
+            "it denies access; if it is a node, its tls.names accepts no name in our certificate",
+        ),
         Alert::BadCertificate | Alert::CertificateUnknown => refused(
-            "it takes no certificate like ours; nodes with and without an authority do not mix",
+            "it takes no certificate like ours, and its log has the reason; nodes with and without an authority do not mix",
         ),
         // TLS has the same alert for a certificate that is not valid yet.
         Alert::CertificateExpired => refused(&format!(

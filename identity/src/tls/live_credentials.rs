@@ -18,6 +18,7 @@ use rustls::{
     },
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use tracing::warn;
 
 use super::{
     AuthorityVerifier, CertificateFiles, CertificatePaths, DialerVerifier, Trust, dialer_verifier,
@@ -97,6 +98,13 @@ impl LiveCredentials {
             let dialers =
                 DialerVerifier { needs_name: false, ..dialer_verifier(&read.authorities)? };
             let peers = Some(peers(current.credentials.clone())?);
+            // Open conns would hide the fault. It is no error, since peers may trust other authorities.
+            let chain = Vec::from_iter(read.chain.iter().map(|it| CertificateDer::from(&it[..])));
+            if let Some((own, intermediates)) = chain.split_first()
+                && let Err(error) = dialers.verify_client_cert(own, intermediates, UnixTime::now())
+            {
+                warn!(%error, "a peer with the same tls.ca will refuse the certificate in tls.cert");
+            }
             Ok(Current { verifier: Arc::new(dialers), peers, ..current })
         })
     }

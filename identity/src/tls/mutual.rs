@@ -144,7 +144,9 @@ pub(super) fn identity(
 fn names(certificate: &[u8]) -> Vec<Box<str>> {
     let der = CertificateDer::from(certificate);
     let Ok(certificate) = webpki::EndEntityCert::try_from(&der) else { return Vec::new() };
-    certificate.valid_uri_names().chain(certificate.valid_dns_names()).map(Into::into).collect()
+    // Any text can be a URI here. Without a scheme it would pass as a DNS name, and evade an authority's constraints.
+    let uris = certificate.valid_uri_names().filter(|uri| uri.contains("://"));
+    uris.chain(certificate.valid_dns_names()).map(Into::into).collect()
 }
 
 /// A `*` stands for any name, for the first label of a DNS name, or for the rest of a URI's path.
@@ -153,7 +155,9 @@ fn matches(pattern: &str, name: &str) -> bool {
         true
     } else if name.contains(':') {
         pattern.strip_suffix('*').map_or(pattern == name, |start| {
-            start.ends_with('/') && name.len() > start.len() && name.starts_with(start)
+            let rest =
+                name.strip_prefix(start).filter(|rest| start.ends_with('/') && !rest.is_empty());
+            rest.is_some_and(|rest| rest.split('/').all(|segment| segment != ".."))
         })
     } else if let Some(domain) = pattern.strip_prefix("*.") {
         name.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
@@ -168,6 +172,16 @@ const MAX_LOGGED_KINDS: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_uri_without_a_scheme_is_no_name() {
+        let mut params = rcgen::CertificateParams::default();
+        let uris = ["a.example", "spiffe://corp/a"];
+        params.subject_alt_names =
+            uris.map(|it| rcgen::SanType::URI(it.try_into().unwrap())).into();
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(names(certificate.der()), ["spiffe://corp/a".into()]);
+    }
 
     #[test]
     fn a_wildcard_stands_for_one_label_or_the_rest_of_a_path() {
@@ -185,6 +199,7 @@ mod tests {
             ("spiffe://corp/orders/*", "spiffe://corp/orders/a/b", true),
             ("spiffe://corp/orders/*", "spiffe://corp/orders/", false),
             ("spiffe://corp/orders/*", "spiffe://corp/orders2/a", false),
+            ("spiffe://corp/orders/*", "spiffe://corp/orders/../mail", false),
             ("spiffe://corp*", "spiffe://corp.other/a", false),
             ("*", "spiffe://corp/a", true),
         ] {

@@ -49,7 +49,12 @@ impl<'a> Client<'a> {
         let registry = registry.with_credentials(invitation.key().credentials().into());
         // Another machine has chosen them, so none may start a program.
         let is_usable = |addr: &&Addr| registry.check_addr(addr, AddrUse::DialReceived).is_ok();
-        let addresses = invitation.addresses.iter().filter(is_usable).cloned().collect();
+        // They are saved in `join`, where the node would refuse one without mutual TLS.
+        let is_allowed = |addr: &&Addr| {
+            !tls.required || registry.describe_addr(addr).is_ok_and(|it| it.supports_mutual_tls())
+        };
+        let addresses =
+            invitation.addresses.iter().filter(is_usable).filter(is_allowed).cloned().collect();
         Ok(Self {
             invitation,
             registry: registry.into(),

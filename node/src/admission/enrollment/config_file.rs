@@ -66,6 +66,9 @@ impl ConfigFile {
         file.set_list("listen", &strings(&setup.listen));
         file.set_list("advertise", &strings(&setup.advertise));
         file.set_list("join", &all);
+        if DeTable::parse(&self.0).is_ok_and(|table| !table.get_ref().contains_key("tls")) {
+            file.0 += &tls_section(&setup.tls).unwrap_or_default();
+        }
         file
     }
 
@@ -119,6 +122,16 @@ mod tests {
         assert_eq!(updated.texts("node.cluster"), ["c"]);
         let broken = ConfigFile::read(b"join = [");
         assert_eq!(broken.updated(&setup, &[]), broken);
+    }
+
+    #[test]
+    fn an_update_adds_the_certificate_once() {
+        let mut setup = Setup::default();
+        [setup.tls.ca, setup.tls.cert, setup.tls.key] =
+            ["ca", "cert", "key"].map(|it| Some(it.into()));
+        let updated = ConfigFile::read(b"node.cluster = 'c'").updated(&setup, &[]);
+        assert!(updated.texts("tls.cert")[0].ends_with("cert"));
+        assert_eq!(updated.updated(&setup, &[]), updated);
     }
 
     #[test]

@@ -39,6 +39,26 @@ fn an_invited_node_needs_a_certificate_and_keeps_it() {
 }
 
 #[test]
+fn a_node_is_invited_by_one_that_still_listens_on_tcp() {
+    let authority = Authority::generate();
+    let [first, second] = ["first.orders.example", "second.orders.example"].map(|name| {
+        let machine = Machine::new();
+        authority.write(machine.0.path(), name);
+        machine
+    });
+    first.run("init orders --name first --preset local --listen tcp://127.0.0.1:0 --listen tls://127.0.0.1:0");
+    let _first = first.start(&format!("node {}", FILES.replace("required=true", "required=false")));
+    let invitation = first.run("invite");
+    second
+        .start(&format!(
+            "node --join {invitation} --name second --listen tls://127.0.0.1:0 {FILES}"
+        ))
+        .kill();
+    let _restarted = second.start("node");
+    second.run("ping first");
+}
+
+#[test]
 fn the_check_of_a_configuration_reads_the_certificate() {
     let machine = Machine::new();
     let authority = Authority::generate();
