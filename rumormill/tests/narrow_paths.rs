@@ -24,7 +24,6 @@ fn packets_follow_their_path() {
 #[test]
 fn handshakes_pass_a_narrow_path() {
     in_namespaces(NETWORK, || {
-        set_limit(1280);
         for listen in [
             "tls://127.0.0.1:0",
             "tls://[::1]:0",
@@ -33,10 +32,12 @@ fn handshakes_pass_a_narrow_path() {
             "ws://127.0.0.1:0",
         ] {
             Runtime::new().unwrap().block_on(async {
+                set_limit(1000);
                 let secret = Secret::generate();
                 let server = start(listen, secret.clone(), None).await;
                 let client = start(listen, secret, Some(&server)).await;
                 call(&client, &server, 200, 1).await;
+                set_limit(1280);
                 call(&client, &server, 5000, 1).await;
             });
         }

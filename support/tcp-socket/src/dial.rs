@@ -61,7 +61,8 @@ async fn connect(
 /// Makes the segments fit the smallest MTU of IPv6. The SYN announces the limit, so it holds in both directions.
 #[cfg(unix)]
 fn limit_segments(socket: &TcpSocket) -> io::Result<()> {
-    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT.into())
+    const MAX_SEGMENT: u32 = 1200;
+    socket2::SockRef::from(socket).set_tcp_mss(MAX_SEGMENT)
 }
 
 #[cfg(not(unix))]
@@ -82,10 +83,6 @@ fn set_up(stream: TcpStream, settings: &Settings) -> io::Result<Connected> {
     prepare(&connected, settings);
     Ok(connected)
 }
-
-/// The payload of a segment that is expected to pass any path.
-#[cfg(any(unix, feature = "tls"))]
-pub(crate) const MAX_SEGMENT: u16 = 1200;
 
 #[cfg(test)]
 mod tests {

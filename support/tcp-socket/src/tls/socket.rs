@@ -14,8 +14,6 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::dial::MAX_SEGMENT;
-
 /// The stream on which to do a handshake of TLS.
 #[derive(Debug)]
 pub struct TlsSocket {
@@ -59,8 +57,8 @@ impl AsyncWrite for TlsSocket {
             return Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
         }
         let bytes = slices.iter().flat_map(|slice| slice.iter().copied());
-        let segment: Vec<u8> = bytes.take(MAX_SEGMENT.into()).collect();
-        Pin::new(&mut self.stream).poll_write(cx, &segment)
+        let segment: Vec<u8> = bytes.take(MAX_SEGMENT).collect();
+        poll_write_segment(&mut self.stream, cx, &segment)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -75,3 +73,34 @@ impl AsyncWrite for TlsSocket {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
+
+/// Marks the end of the segment. Otherwise Linux merges the writes that wait behind a packet in its queue.
+#[cfg(target_os = "linux")]
+fn poll_write_segment(
+    stream: &mut TcpStream,
+    cx: &mut Context<'_>,
+    segment: &[u8],
+) -> Poll<io::Result<usize>> {
+    use rustix::net::{SendFlags, send};
+
+    loop {
+        std::task::ready!(stream.poll_write_ready(cx))?;
+        let write = || Ok(send(&*stream, segment, SendFlags::EOR | SendFlags::NOSIGNAL)?);
+        match stream.try_io(tokio::io::Interest::WRITABLE, write) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
+            written => return Poll::Ready(written),
+        }
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn poll_write_segment(
+    stream: &mut TcpStream,
+    cx: &mut Context<'_>,
+    segment: &[u8],
+) -> Poll<io::Result<usize>> {
+    Pin::new(stream).poll_write(cx, segment)
+}
+
+/// As long as the messages of the handshake between nodes.
+const MAX_SEGMENT: usize = 640;
