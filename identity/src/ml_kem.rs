@@ -2,7 +2,12 @@
 //!
 //! The randomness is an argument, so that test vectors can fix it. It has to be secret and fresh.
 
-use libcrux_ml_kem::mlkem768::{self, MlKem768Ciphertext, MlKem768PrivateKey, MlKem768PublicKey};
+#[cfg(not(debug_assertions))]
+use libcrux_ml_kem::mlkem768;
+// Unoptimised, the code with vector instructions is slower, and takes over 500 KiB of stack.
+#[cfg(debug_assertions)]
+use libcrux_ml_kem::mlkem768::portable as mlkem768;
+use libcrux_ml_kem::mlkem768::{MlKem768Ciphertext, MlKem768PrivateKey, MlKem768PublicKey};
 use zeroize::Zeroizing;
 
 /// The length of an encapsulation key, which one side sends.
