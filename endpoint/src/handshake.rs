@@ -276,7 +276,10 @@ impl HandshakeConn<'_> {
 
     fn offer(&self) -> Offer {
         let role = self.endpoint.role();
-        let features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
+        let mut features = self.endpoint.unmasked(Features::SUPPORTED).union(role);
+        if !self.endpoint.has_session_keys() {
+            features = features.difference(Features::POST_QUANTUM);
+        }
         Offer::new(features, self.endpoint.config.max_message)
     }
 

@@ -171,7 +171,11 @@ impl HandshakeConn<'_> {
         if is_marked(&reply.challenge) && is_marked(&nonce) {
             return rejected(Rejected::Forged);
         }
-        self.check_unencrypted()?;
+        self.check_unencrypted().inspect_err(|error| {
+            if matches!(error, HandshakeError::Classical) {
+                self.log_refusal(theirs.node, RefusalReason::Classical, None);
+            }
+        })?;
         self.check_max_frame(&reply.claim)?;
         let session = self.session_for(theirs).ok_or(HandshakeError::Rejected(Rejected::Forged))?;
         let confirm = self.confirm(&session, lane, &reply.challenge);

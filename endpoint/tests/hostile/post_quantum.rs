@@ -117,17 +117,18 @@ async fn parts_from_a_stranger_are_neither_kept_nor_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn peers_of_the_last_release_are_counted_while_they_are_connected() {
+async fn peers_without_it_are_counted_while_they_are_connected() {
     let victim = Victim::at(&[STREAM]).await;
     let [old, new] = [1, 3].map(|seed| start(&victim.registry, seed, config()));
     old.mask_features(Features::REQUIRED);
-    for dialer in [&old, &new] {
-        dialer.connect(&addr(STREAM)).await.expect("both are admitted");
+    let signer = start(&victim.registry, 4, Config { signing: Signing::Always, ..config() });
+    for dialer in [&old, &new, &signer] {
+        dialer.connect(&addr(STREAM)).await.expect("all are admitted");
     }
-    until(|| victim.endpoint.classical_peers() == 1, || victim.endpoint.snapshot()).await;
+    until(|| victim.endpoint.classical_peers() == 2, || victim.endpoint.snapshot()).await;
     assert_eq!(new.classical_peers(), 0);
     old.close(Duration::from_secs(1)).await;
-    until(|| victim.endpoint.classical_peers() == 0, || victim.endpoint.snapshot()).await;
+    until(|| victim.endpoint.classical_peers() == 1, || victim.endpoint.snapshot()).await;
 }
 
 #[tokio::test(start_paused = true)]
