@@ -1,6 +1,6 @@
 //! A conn during its handshake: sending and receiving within bounds.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{ClockDifference, Timestamp};
@@ -67,6 +67,8 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) began: Instant,
     /// Joins the parts of long messages. A dialer that has shown no cookie gets none, since it takes memory.
     joiner: Option<parts::Joiner>,
+    /// Whether a part has arrived that has completed no message, since this was last cleared.
+    has_part: bool,
     /// The length of the longest part that is sent.
     max_part: usize,
     /// The bytes received so far.
@@ -160,6 +162,7 @@ impl<'a> HandshakeConn<'a> {
             goal: Goal::AnyRoute,
             began: Instant::now(),
             joiner: None,
+            has_part: false,
             max_part: MAX_HANDSHAKE_MESSAGE,
             received_bytes: 0,
         }
@@ -229,7 +232,8 @@ impl<'a> HandshakeConn<'a> {
                         if Instant::now() < repeat_at() {
                             continue;
                         }
-                        repetitions += 1;
+                        // A part of the reply shows that the timeout is long enough, and that the rest was lost.
+                        repetitions += u32::from(!take(&mut self.has_part));
                         break;
                     }
                     whole => whole?,
@@ -291,7 +295,10 @@ impl<'a> HandshakeConn<'a> {
                 Some(joiner) => joiner.add(part, Instant::now()),
                 None => Some(part),
             };
-            let Some(whole) = whole else { continue };
+            let Some(whole) = whole else {
+                self.has_part = true;
+                continue;
+            };
             match RefusalMessage::parse(&whole) {
                 Some(message @ RefusalMessage::Refused { nonce, .. }) if nonce == self.nonce => {
                     self.on_refusal(message, deadline).await?;

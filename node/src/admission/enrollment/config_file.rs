@@ -66,10 +66,9 @@ impl ConfigFile {
         file.set_list("listen", &strings(&setup.listen));
         file.set_list("advertise", &strings(&setup.advertise));
         file.set_list("join", &all);
-        if DeTable::parse(&self.0).is_ok_and(|table| !table.get_ref().contains_key("tls")) {
-            file.0 += &tls_section(&setup.tls).unwrap_or_default();
-        }
-        file
+        // The result is no TOML if the file has that section already.
+        let with_tls = file.0.clone() + &tls_section(&setup.tls).unwrap_or_default();
+        if DeTable::parse(&with_tls).is_ok() { Self(with_tls) } else { file }
     }
 
     /// Replaces the value of a key above all sections, unless `items` is empty. All other text stays.
