@@ -23,7 +23,7 @@ fn start(registry: &Arc<Registry>, seed: u8, config: Config) -> Endpoint {
     Endpoint::start(registry.clone(), key(seed), config).expect("a good config").0
 }
 
-/// The dialer sends a Hello and the three parts of its Confirm, and the listener as many messages.
+/// The dialer sends a Hello and the three parts of its Confirm, and the listener a KeyAnswer and two fragments.
 #[tokio::test(start_paused = true)]
 async fn a_handshake_fails_if_any_part_is_changed_or_dropped() {
     let attacks: [fn(Bytes) -> Vec<Bytes>; 3] = [
@@ -31,9 +31,8 @@ async fn a_handshake_fails_if_any_part_is_changed_or_dropped() {
         |part| vec![part.slice(..part.len() - 1)],
         |part| vec![part.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 20)).collect()],
     ];
-    for (direction, index) in
-        [To::Dialer, To::Listener].into_iter().flat_map(|to| [1, 2, 3].map(|it| (to, it)))
-    {
+    let parts = [1, 2, 3].map(|it| (To::Listener, it));
+    for (direction, index) in parts.into_iter().chain([1, 2].map(|it| (To::Dialer, it))) {
         for attack in attacks {
             let victim = Victim::at(&[STREAM]).await;
             let mut position = 0;
@@ -73,7 +72,7 @@ async fn only_a_new_key_takes_shares_and_their_parts_are_small() {
     until(|| dialer.snapshot().links.dialled == 2, || dialer.snapshot()).await;
     let messages = messages.lock();
     let fragments = messages.iter().filter_map(|message| Fragment::parse(message).unwrap());
-    assert_eq!(fragments.map(|it| it.bytes.len()).sum::<usize>(), 2 + 1184 + 2 + 1088);
+    assert_eq!(fragments.map(|it| it.bytes.len()).sum::<usize>(), 2 + 1184 + 98 + 1088);
     assert!(messages.iter().all(|message| message.len() <= 640));
 }
 

@@ -1,11 +1,11 @@
 //! Cuts the messages of a hybrid exchange into parts, and joins these again. Pure.
 //!
 //! A handshake has only small packets, so that it passes a path with a wrong MTU, which a probe then detects. So the
-//! ML-KEM share at the end of a message follows it in [fragments](crate::frame::fragment), over streams too. The parts
-//! are not authenticated, but the transcript covers the whole message.
+//! ML-KEM key follows the dialer's confirmation in [fragments](crate::frame::fragment), over streams too, and the
+//! listener's reply is cut into such fragments. The parts are not authenticated, but the transcript covers them.
 
 use bytes::Bytes;
-use rumormill_identity::ml_kem::{CIPHERTEXT_LEN, PUBLIC_KEY_LEN};
+use rumormill_identity::ml_kem::PUBLIC_KEY_LEN;
 use tokio::time::Instant;
 
 use super::{CONFIRM, HYBRID, HYBRID_CONFIRMED, ML_KEM_SHARE};
@@ -15,7 +15,7 @@ use crate::frame::{VERSION, fragment::Fragment, partial_frames::PartialFrames};
 #[derive(Debug)]
 pub struct Joiner {
     fragments: PartialFrames,
-    /// The latest of each. Both stay after they were joined, since the other one may have been forged.
+    /// The latest confirmation and the latest key. Both stay after they were joined, since the other one may have been forged.
     head: Option<Bytes>,
     share: Option<Bytes>,
 }
@@ -31,7 +31,7 @@ impl Joiner {
         let whole = self.fragments.add(part.clone(), now).unwrap_or(Some(part))?;
         if is_share(&whole) {
             self.share = Some(whole.slice(SHARE_PREFIX.len()..));
-        } else if share_len(&whole).is_some() {
+        } else if is_hybrid_confirm(&whole) {
             self.head = Some(whole);
         } else {
             return Some(whole);
@@ -40,18 +40,24 @@ impl Joiner {
     }
 }
 
-/// Returns a message of this node as it is sent: first without its share, and then that in fragments of at most
-/// `packet` bytes.
+/// Returns the parts in which a message of this node is sent, each of at most `packet` bytes if it is hybrid.
 ///
 /// # Panics
 /// If the message lacks the share that it announces, or if `packet` is below the lowest limit for frames.
 pub fn split(mut whole: Bytes, packet: usize) -> Vec<Bytes> {
-    let Some(len) = share_len(&whole) else { return vec![whole] };
-    let share = whole.split_off(whole.len() - len);
-    // Nobody can guess this id who has not seen a fragment.
-    let id = u64::from_be_bytes(*share.first_chunk().expect("invariant: a share is long"));
-    let fragments = Fragment::split(&[&SHARE_PREFIX[..], &share].concat(), id, packet);
-    [vec![whole], fragments.expect("invariant: a few fragments are enough")].concat()
+    let fragments = |bytes: &[u8]| {
+        // Nobody can guess this id who has not seen a fragment.
+        let id = u64::from_be_bytes(*bytes.last_chunk().expect("invariant: a share is long"));
+        Fragment::split(bytes, id, packet).expect("invariant: a few fragments are enough")
+    };
+    if is_hybrid_confirm(&whole) {
+        let share = whole.split_off(whole.len() - PUBLIC_KEY_LEN);
+        [vec![whole], fragments(&[&SHARE_PREFIX[..], &share].concat())].concat()
+    } else if whole.starts_with(&[VERSION, HYBRID_CONFIRMED]) {
+        fragments(&whole)
+    } else {
+        vec![whole]
+    }
 }
 
 /// Whether fragments have been joined to a share.
@@ -59,13 +65,8 @@ pub(crate) fn is_share(whole: &[u8]) -> bool {
     whole.starts_with(&SHARE_PREFIX)
 }
 
-/// Returns the length of the share that belongs to a message.
-fn share_len(message: &[u8]) -> Option<usize> {
-    match *message {
-        [VERSION, CONFIRM, form, ..] if form & HYBRID != 0 => Some(PUBLIC_KEY_LEN),
-        [VERSION, HYBRID_CONFIRMED, ..] => Some(CIPHERTEXT_LEN),
-        _ => None,
-    }
+fn is_hybrid_confirm(message: &[u8]) -> bool {
+    matches!(*message, [VERSION, CONFIRM, form, ..] if form & HYBRID != 0)
 }
 
 const SHARE_PREFIX: [u8; 2] = [VERSION, ML_KEM_SHARE];
