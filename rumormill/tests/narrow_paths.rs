@@ -32,13 +32,19 @@ fn handshakes_pass_a_narrow_path() {
             "ws://127.0.0.1:0",
         ] {
             Runtime::new().unwrap().block_on(async {
+                // Only a handshake passes a path that is narrower than IPv6 allows.
                 set_limit(1000);
                 let secret = Secret::generate();
                 let server = start(listen, secret.clone(), None).await;
-                let client = start(listen, secret, Some(&server)).await;
-                call(&client, &server, 200, 1).await;
+                let client = start(listen, secret.clone(), None).await;
+                soon(client.endpoint().connect(&server.addresses()[0])).await.unwrap();
+
                 set_limit(1280);
-                call(&client, &server, 5000, 1).await;
+                let server = start(listen, secret.clone(), None).await;
+                let client = start(listen, secret, Some(&server)).await;
+                for len in [200, 5000] {
+                    call(&client, &server, len, 1).await;
+                }
             });
         }
     });
