@@ -1,6 +1,6 @@
 //! A conn during its handshake: sending and receiving within bounds.
 
-use std::{mem::take, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{ClockDifference, Timestamp};
@@ -67,8 +67,6 @@ pub(crate) struct HandshakeConn<'a> {
     pub(crate) began: Instant,
     /// Joins the parts of long messages. A dialer that has shown no cookie gets none, since it takes memory.
     joiner: Option<parts::Joiner>,
-    /// Whether a part has arrived that has completed no message, since this was last cleared.
-    has_part: bool,
     /// The length of the longest part that is sent.
     max_part: usize,
     /// The bytes received so far.
@@ -162,7 +160,6 @@ impl<'a> HandshakeConn<'a> {
             goal: Goal::AnyRoute,
             began: Instant::now(),
             joiner: None,
-            has_part: false,
             max_part: MAX_HANDSHAKE_MESSAGE,
             received_bytes: 0,
         }
@@ -223,20 +220,25 @@ impl<'a> HandshakeConn<'a> {
             self.send(message.clone(), deadline).await?;
             let sent = Instant::now();
             let first_sent = *first_sent.get_or_insert(sent);
-            let repeat_at = move || sent + first_timeout() * (1 << repetitions.min(8));
+            let mut waits_since = sent;
             loop {
+                let repeat_at = move || waits_since + first_timeout() * (1 << repetitions.min(8));
                 let until = if is_lossy { deadline.min(repeat_at()) } else { deadline };
-                let whole = match self.next(until).await {
+                let whole = match self.next_part(until).await {
                     Err(HandshakeError::Silent) if is_lossy && Instant::now() < deadline => {
                         // Another handshake may have shown meanwhile that replies are slow.
                         if Instant::now() < repeat_at() {
                             continue;
                         }
-                        // A part of the reply shows that the timeout is long enough, and that the rest was lost.
-                        repetitions += u32::from(!take(&mut self.has_part));
+                        repetitions += 1;
                         break;
                     }
                     whole => whole?,
+                };
+                let Some(whole) = whole else {
+                    // A part of the reply shows that the path works. The rest follows at once, or was lost.
+                    (waits_since, repetitions) = (Instant::now(), 0);
+                    continue;
                 };
                 match is_reply(self, &whole) {
                     Ok(true) => {
@@ -290,20 +292,26 @@ impl<'a> HandshakeConn<'a> {
     /// Returns the next message that is no refusal of this node, unless the peer has sent too much.
     pub(crate) async fn next(&mut self, deadline: Instant) -> HandshakeResult<Bytes> {
         loop {
+            if let Some(whole) = self.next_part(deadline).await? {
+                return Ok(whole);
+            }
+        }
+    }
+
+    /// Like [`next`](Self::next), but returns `None` for a part that completes no message.
+    async fn next_part(&mut self, deadline: Instant) -> HandshakeResult<Option<Bytes>> {
+        loop {
             let part = self.next_message(deadline).await?;
             let whole = match &mut self.joiner {
                 Some(joiner) => joiner.add(part, Instant::now()),
                 None => Some(part),
             };
-            let Some(whole) = whole else {
-                self.has_part = true;
-                continue;
-            };
+            let Some(whole) = whole else { return Ok(None) };
             match RefusalMessage::parse(&whole) {
                 Some(message @ RefusalMessage::Refused { nonce, .. }) if nonce == self.nonce => {
                     self.on_refusal(message, deadline).await?;
                 }
-                _ => return Ok(whole),
+                _ => return Ok(Some(whole)),
             }
         }
     }
