@@ -191,7 +191,7 @@ enum Agreed {
         classical: Secrets,
         cipher: Cipher,
         own: DecapsulationKey,
-        secrets: OnceLock<Secrets>,
+        secrets: Box<OnceLock<Secrets>>,
     },
     Known(Secrets, Arc<SessionKey>),
 }
@@ -260,7 +260,7 @@ impl DialerExchange {
         let head = hybrid_head(head, &public_key);
         let classical = own.agree(&answer.share, transcript(&[&said, &head]))?;
         let confirm = [&dialer_confirm(&head, &classical, key)[..], &public_key].concat();
-        let agreed = Agreed::Hybrid { classical, cipher, own: ml_kem, secrets: OnceLock::new() };
+        let agreed = Agreed::Hybrid { classical, cipher, own: ml_kem, secrets: Box::default() };
         Ok((Self { agreed, listener }, confirm.into()))
     }
 
