@@ -46,7 +46,7 @@ impl Joiner {
 /// If the message lacks the share that it announces, or if `packet` is below the lowest limit for frames.
 pub fn split(mut whole: Bytes, packet: usize) -> Vec<Bytes> {
     let fragments = |bytes: &[u8]| {
-        // Nobody can guess this id who has not seen a fragment.
+        // The id is random, so an attacker off the path cannot guess it.
         let id = u64::from_be_bytes(*bytes.last_chunk().expect("invariant: a share is long"));
         Fragment::split(bytes, id, packet).expect("invariant: a few fragments are enough")
     };
