@@ -65,11 +65,11 @@ pub(crate) enum Command {
     Call(call::Args),
     /// Cancel an invitation that was not used yet
     Cancel(cancel::Args),
-    /// Keep a node ready while a program finds its service healthy
+    /// Keep a node ready for as long as a health check succeeds
     Check(agent::check::Args),
     /// Show the cluster or the broker as a live page in the browser
     Dashboard(dashboard::Args),
-    /// Take a running node out of its work, without leaving
+    /// Stop giving work to a running node, but keep it a member
     Drain(readiness::DrainArgs),
     /// Print the events of a running node as they happen
     Events(events::Args),
@@ -77,11 +77,11 @@ pub(crate) enum Command {
     Forget(forget::Args),
     /// Serve a protocol with a program that runs for each call
     Handle(agent::handle::Args),
-    /// Print a line with which one machine joins the cluster
+    /// Print an invitation that lets one machine join the cluster
     Invite(invite::Args),
     /// Join a running node to the cluster at an address
     Join(join::Args),
-    /// Stop a running node after it has left its cluster
+    /// Make a running node leave its cluster and shut down
     Leave(leave::Args),
     /// List the members of the cluster, as a running node sees them
     Members(members::Args),
@@ -178,7 +178,8 @@ pub(crate) struct AdminArgs {
     /// The file of the token, which tcp:// needs [default: the one in the configuration]
     #[arg(long, value_name = "FILE")]
     token: Option<PathBuf>,
-    /// The configuration of the node, for its admin address and token. The command fails if another node is there
+    /// The configuration of the node, for its admin address and token. The command fails if a different node answers at
+    /// that address
     /// [default: RUMORMILL_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,

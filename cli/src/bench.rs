@@ -48,7 +48,7 @@ pub(crate) struct Args {
     #[cfg(feature = "broker")]
     #[arg(long, value_name = "TOPIC", requires = "broker")]
     topic: Option<rumormill_broker::TopicName>,
-    /// With --broker: subscribers, each with a conn of its own
+    /// With --broker: subscribers, each with its own connection
     #[cfg(feature = "broker")]
     #[arg(long, value_name = "N", requires = "broker", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     subscribers: u16,

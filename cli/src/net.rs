@@ -26,7 +26,7 @@ use crate::{Result, error::CommandError};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Run a server that returns every message
+    /// Run an echo server, for `ping` and `bench`
     Serve(serve::Args),
     /// List the transports of this build
     Transports(transports::Args),

@@ -46,11 +46,11 @@ pub(crate) enum Command {
     Config(config::Args),
     /// Print the addresses that a source finds, or list the sources
     Discover(discover::Args),
-    /// Make the first node of a new cluster
+    /// Create the first node of a new cluster
     Init(init::Args),
     /// Run a node of a cluster
     Node(Box<Args>),
-    /// Delete the node of this machine, so that it can become another one
+    /// Delete this machine's node, so that you can create a new one
     Reset(reset::Args),
 }
 

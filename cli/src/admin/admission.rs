@@ -15,8 +15,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A node lists its own invitations. One with the issuer's key also lists the tickets of nodes that are away, and
-those that have expired. ISSUER is the start of the key that has signed the ticket which a member presents.
+A node lists its own invitations. A node with the issuer's key also lists the tickets of offline nodes, and expired
+tickets. ISSUER shows the start of the id of the key that signed the member's ticket.
 
 Example: rumormill admission")]
 pub(crate) struct Args {

@@ -13,7 +13,7 @@ control characters are escaped. If the call fails, the error says whether the ha
 Example: rumormill call db-1 stats/1
          rumormill call db-1 orders/1 - < request.bin > reply.bin")]
 pub(crate) struct Args {
-    /// The member, or the node itself: an id, at least 8 characters of one after node1, or a name
+    /// The member, or the node itself: a name, an id, or the start of an id (node1 and at least 8 more characters)
     #[arg(value_name = "NODE")]
     to: String,
     /// The name of the protocol, as in orders/1

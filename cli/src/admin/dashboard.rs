@@ -15,8 +15,8 @@ use crate::{Result, output, signals::Signals};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints the address of a page that shows members, events, topics and traffic as they change, and serves it to
-browsers on this machine until it is interrupted. The address opens the page once. On a terminal with a desktop, the
-browser is opened. If no node runs, the page is that of the broker.
+browsers on this machine until it is interrupted. The address works only once. On a terminal with a desktop, the
+browser is opened. If no node is running, the page shows the broker.
 
 Example: rumormill dashboard --view bob.sock --view carol.sock")]
 pub(crate) struct Args {

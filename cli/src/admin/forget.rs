@@ -13,11 +13,11 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Within seconds no member lists or contacts it any more. Only members that have failed or left can be forgotten.
-This is no ban: a node that starts again is a member again.
+This is not a ban: if the node starts again, it rejoins.
 
 Example: rumormill forget db-7")]
 pub(crate) struct Args {
-    /// The member: an id, at least 8 characters of one after node1, or a name
+    /// The member: a name, an id, or the start of an id (node1 and at least 8 more characters)
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]

@@ -13,9 +13,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Run it on the machine of `rumormill init`, whose node has to run, also while the invitation is used. An
-invitation works once. Until then, keep it as secret as a password. `rumormill admission` lists open
-invitations, and `rumormill cancel` takes one back.
+Run this on the machine where you ran `rumormill init`. Its node has to be running, both now and when the new machine
+joins. An invitation works once. Until it is used, keep it as secret as a password. `rumormill admission` lists unused
+invitations, and `rumormill cancel` cancels one.
 
 Example: rumormill invite
          rumormill node --join rm1…    # on the new machine")]

@@ -14,8 +14,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the node at the address. If that one fails or leaves, the node joins the next one there. After a restart it uses
-only the addresses of its configuration.
+Prints the member that answers at the address. If that member fails or leaves, this node joins whichever node listens
+there next. After a restart, this node uses only the addresses in its configuration.
 
 Example: rumormill join tcp://10.0.0.7:7946")]
 pub(crate) struct Args {

@@ -16,8 +16,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if too few members
-have confirmed that it leaves, if a hook of its program has failed or was cut off, if no member has got its last
-broadcasts, or if messages were left in its broker.
+have confirmed that it leaves, if a shutdown hook of its program has failed or timed out, if no member has received
+its last broadcasts, or if its broker had undelivered messages.
 
 Example: rumormill leave --admin /run/rumormill/admin.sock")]
 pub(crate) struct Args {

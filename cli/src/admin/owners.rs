@@ -12,9 +12,10 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the id and the name of each owner, the first one first, and exits with 1 if there is none. If the node's program
-follows a placement with this name, its rules apply. Otherwise, or if an option sets a rule, the options and their
-defaults do. This is no lock: nodes can disagree for seconds after a change, and during a partition.
+Prints the id and the name of each owner, starting with the first owner, and exits with 1 if there is none. If the
+node's program uses a placement with this name, the command uses the rules of that placement. If it does not, or if
+you set any rule with an option, the command uses the options and their defaults. Ownership is not a lock: nodes can
+disagree for seconds after a change, and during a partition.
 
 Example: rumormill owners carts cart/42
          rumormill owners backups db-7 --among role=backup --replicas 2")]
@@ -42,13 +43,13 @@ struct Rules {
     /// The number of owners of each key [default: 1]
     #[arg(long, value_name = "N")]
     replicas: Option<u32>,
-    /// No member owns anything while fewer are ready [default: 1]
+    /// Assign no owners while fewer than N members are ready [default: 1]
     #[arg(long, value_name = "N")]
     min_members: Option<u32>,
     /// Spread the owners of a key over the values of this tag
     #[arg(long, value_name = "TAG")]
     spread_by: Option<String>,
-    /// Give each member a share by the number in this tag
+    /// Weight each member's share of the keys by the number in this tag
     #[arg(long, value_name = "TAG")]
     weight_by: Option<String>,
     /// Hash the names of members instead of their ids
@@ -57,7 +58,7 @@ struct Rules {
     /// Hash names, and count each name once
     #[arg(long)]
     one_per_name: bool,
-    /// While too few are ready, also use members that their program has degraded
+    /// While too few members are ready, also use those that their program has marked as degraded
     #[arg(long)]
     fall_back_to_degraded: bool,
 }

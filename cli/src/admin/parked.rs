@@ -36,8 +36,8 @@ pub(crate) struct Args {
 enum Command {
     /// List the parked jobs of a queue, or the queues that have any
     #[command(after_help = "\
-IDLE is the time since a consumer last had the job, and a job that one has right now is left out. The table has
-the start of each payload, with control characters escaped. --json has up to 1 MiB of each.
+IDLE is the time since a consumer last had the job. Jobs that a consumer is working on right now are not listed. The
+table shows the start of each payload, with control characters escaped. --json prints up to 1 MiB of each payload.
 
 Example: rumormill parked list jobs --json | jq -r '.jobs[].payload.text'")]
     List(ListArgs),
@@ -63,7 +63,7 @@ struct ListArgs {
     /// Begin at the job with this number
     #[arg(long, value_name = "NUMBER", requires = "queue")]
     from: Option<u64>,
-    /// List at most so many jobs, up to 1000
+    /// The maximum number of jobs to list, up to 1000
     #[arg(long, value_name = "N", default_value_t = 100, requires = "queue")]
     limit: usize,
     #[command(flatten)]

@@ -15,8 +15,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-This cannot be undone, and the jobs do not go to a dead-letter topic. A queue that a reload has removed ends.
-To remove only jobs that keep failing, use `rumormill parked remove`.
+This cannot be undone, and the jobs do not go to a dead-letter topic. If a reload has removed the queue from the
+configuration, purging deletes the queue itself. To remove only jobs that keep failing, use `rumormill parked remove`.
 
 Example: rumormill purge jobs")]
 pub(crate) struct Args {

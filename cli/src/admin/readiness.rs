@@ -14,7 +14,7 @@ use crate::{
 #[command(after_help = "\
 The node stays a member, and finishes its work. Within seconds its keys move to other members, callers of its service
 prefer others, and /readyz answers 503. That lasts until `rumormill ready`, a restart, or until its program sets
-another readiness. With node.health_ttl and a state directory, it outlasts a restart.
+another readiness. With node.health_ttl and a state directory, the node stays drained after a restart.
 
 Example: rumormill drain")]
 pub(crate) struct DrainArgs {
@@ -24,8 +24,9 @@ pub(crate) struct DrainArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Ends a drain, or the start of a program that has not made its node ready. If the node is not ready for another reason,
-for example since it is degraded, has not joined, or its service is unhealthy, this prints the reason and exits with 1.
+Makes the node ready if it is drained, or if its program has not yet marked it as ready. If the node is not ready for
+another reason, the command prints that reason and exits with 1. For example, the node may be degraded, it may not
+have joined, or its service may be unhealthy.
 
 Example: rumormill ready")]
 pub(crate) struct ReadyArgs {

@@ -12,13 +12,13 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Revokes the key of the member, whether it runs or not. All members learn of that, also those that are away
-now, and refuse it. Run it on a machine with the issuer's key, or on any machine of a cluster with a secret. The
-command fails if the removal cannot be saved, and can be repeated.
+Revokes the key of the member, whether it is running or not. All members learn of the revocation, including those that
+are offline now, and refuse that key. Run it on a machine with the issuer's key, or on any machine of a cluster with a
+secret. If the removal cannot be saved, the command fails, and you can safely repeat it.
 
 Example: rumormill remove db-7")]
 pub(crate) struct Args {
-    /// The member: a name, an id, or at least 8 characters of one after node1
+    /// The member: a name, an id, or the start of an id (node1 and at least 8 more characters)
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]

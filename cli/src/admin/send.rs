@@ -16,7 +16,7 @@ The command does not wait until the message has arrived. `request` waits for a r
 
 Example: rumormill send node1qyqszqgp 'hello'")]
 pub(crate) struct Args {
-    /// The recipient: an id, at least 8 characters of one after node1, or a name
+    /// The recipient: a name, an id, or the start of an id (node1 and at least 8 more characters)
     #[arg(value_name = "NODE")]
     to: String,
     /// The text; - reads it from standard input

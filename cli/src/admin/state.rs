@@ -15,13 +15,14 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints a line for each key. Tags are the keys that begin with tag/. A value that is no text is shown in base64, and a
-terminal shows only the start of a long one.
+Prints a line for each key. Tags are the keys that begin with tag/. Binary values are shown in base64. On a terminal,
+long values are shortened.
 
 Example: rumormill state --prefix shard/
          rumormill state db-1 --json")]
 pub(crate) struct Args {
-    /// A live member, or the node itself: an id, at least 8 characters of one after node1, or a name [default: all]
+    /// A live member, or the node itself: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// [default: all]
     #[arg(value_name = "NODE")]
     node: Option<String>,
     /// Only keys that begin with this text

@@ -14,8 +14,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints all tags of the node, after the changes. Other members see all changes or none. They last until the node
-restarts; node.tags in its configuration has the lasting ones. `rumormill members --tag` finds members by their tags.
+Prints all tags of the node, after the changes. Other members see all changes or none. The changes last until the node
+restarts. For permanent tags, set node.tags in its configuration. `rumormill members --tag` finds members by their
+tags.
 
 Example: rumormill tags role=search zone=b --remove canary")]
 pub(crate) struct Args {

@@ -34,8 +34,8 @@ pub(crate) struct ConnectArgs {
     /// on this machine]
     #[arg(long, value_name = "ADDR")]
     broker: Option<Addr>,
-    /// Use the brokers of the cluster of the node with this admin address, and act for that node: the path
-    /// of its socket, or tcp://HOST:PORT
+    /// The admin address of a node: the path of its socket, or tcp://HOST:PORT. The command then uses the brokers of
+    /// that node's cluster, and acts for that node
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
     admin: Option<rumormill_host::admin::AdminAddr>,
@@ -45,8 +45,8 @@ pub(crate) struct ConnectArgs {
     token: Option<std::path::PathBuf>,
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the broker must prove to have; an encrypted address beyond the loopback needs this, a
-    /// hash or an authority
+    /// The id that the broker must prove to have; for an encrypted address that is not on the loopback, you need this
+    /// option, a certificate hash or a CA
     #[arg(long, value_name = "NODEID")]
     expect: Option<NodeId>,
     #[command(flatten)]

@@ -37,9 +37,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The end of the line, LF or
-CR LF, is no part of it; --file - publishes all bytes as they are. The exit code is 1 if any message was lost,
-refused or too long, or has no receipt at the --deadline. After a signal the command still sends the messages that it has read; a
+Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The line ending, LF or CR LF,
+is not included; --file - publishes all bytes as they are. The exit code is 1 if any message was lost, refused or too
+long, or has no receipt at the --deadline. After a signal the command still sends the messages that it has read; a
 second signal ends it at once.
 
 Example: rumormill pub events 'hello'

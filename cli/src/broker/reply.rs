@@ -21,17 +21,17 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints a line for each request, and publishes the reply to its topic for replies. A message without one is only printed. If the
-connection to the broker is lost, the command connects again. It ends on a signal, after --count replies, or with exit
-code 1 when the topic has ended.
+Prints a line for each request, and publishes the reply to the request's reply-to topic. A message without a reply-to
+topic is only printed. If the connection to the broker is lost, the command connects again. It ends on a signal, after
+--count replies, or with exit code 1 when the topic has ended.
 
-A job of a queue is acked when the broker has its reply. One that needs no reply is acked when it is written to a
-terminal or a file, and stays in its queue if standard output is a pipe or a socket.
+A job of a queue is acked when the broker has received its reply. A job that needs no reply is acked when it is
+written to a terminal or a file, and stays in its queue if standard output is a pipe or a socket.
 
 Example: rumormill reply time 'noon'
          rumormill pub time 'now?' --request 2s")]
 pub(crate) struct Args {
-    /// The topic of the requests; 'time.*' and 'time.>' are all that match
+    /// The topic of the requests, or a wildcard pattern such as 'time.*' or 'time.>'
     topic: TopicName,
     /// The reply [default: the payload of the request]
     message: Option<String>,

@@ -39,18 +39,18 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints each message and a line break; with several topics or a pattern, the topic comes first. On a terminal
-control characters are escaped. Gaps, and the reason why a topic has ended, go to standard error. If the conn to the
-broker is lost, the command connects again. It ends on a signal, after --count messages, or with exit code 1 when
-all topics have ended.
+control characters are escaped. Gaps, and the reason why a topic has ended, go to standard error. If the connection to
+the broker is lost, the command reconnects. It ends on a signal, after --count messages, or with exit code 1 when all
+topics have ended.
 
-A job of a queue is acked when it is written to a terminal or a file. A pipe or a socket does not show which
-jobs its reader has begun, so there a queue needs --count 1 or --ack-on-write.
+A job of a queue is acked when it is written to a terminal or a file. If the output is a pipe or a socket, the command
+cannot know which jobs the reader has started, so you have to pass --count 1 or --ack-on-write.
 
 Example: rumormill sub events
          rumormill sub 'orders.*.new'
          rumormill sub orders invoices --json --count 10 | jq .text")]
 pub(crate) struct Args {
-    /// The topics; 'orders.*.new' and 'orders.>' are all that match
+    /// The topics, or wildcard patterns such as 'orders.*.new' and 'orders.>'
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<TopicName>,
     /// Share the messages with all subscribers that name the same group
@@ -65,7 +65,8 @@ pub(crate) struct Args {
     /// Print JSON objects, one in each line
     #[arg(long)]
     json: bool,
-    /// Ack jobs when they are written to a pipe or a socket. Those that the reader has not begun when it ends are lost
+    /// Ack jobs when they are written to a pipe or a socket. If the reader exits, the jobs that it has not started are
+    /// lost
     #[arg(long)]
     ack_on_write: bool,
     #[command(flatten)]

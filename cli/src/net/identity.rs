@@ -17,13 +17,13 @@ pub(crate) struct Identity {
     /// The file of the key, from `keygen` [default: a new key for this run]
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Authenticate names in place of node ids: the certificates of the authorities, in PEM
+    /// Authenticate by certificate instead of node id: the CA certificates, in PEM
     #[arg(long, value_name = "FILE", requires_all = ["cert", "key"])]
     ca: Option<PathBuf>,
-    /// With --ca: the certificate of this program, and the chain up to an authority
+    /// With --ca: the certificate of this program, followed by any intermediate certificates
     #[arg(long, value_name = "FILE", requires_all = ["ca", "key"])]
     cert: Option<PathBuf>,
-    /// With --ca: the secret key of that certificate, in a file that only its owner can read
+    /// With --ca: the private key of that certificate, in a file that only its owner can read
     #[arg(long, value_name = "FILE", requires_all = ["ca", "cert"])]
     key: Option<PathBuf>,
 }

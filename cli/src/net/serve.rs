@@ -33,8 +33,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-SIGINT or SIGTERM sends the pending replies and closes all conns; a second signal ends the program at once.
-At stdio:// it serves the program that has started it, and ends with its conn.
+SIGINT or SIGTERM sends the pending replies and closes all connections; a second signal ends the program at once. At
+stdio://, the server serves the program that has started it, and exits when that connection closes.
 
 Example: rumormill serve tcp://127.0.0.1:7946 udp://127.0.0.1:7946")]
 pub(crate) struct Args {
@@ -45,16 +45,16 @@ pub(crate) struct Args {
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with = "ca")]
     cluster: Option<String>,
-    /// The number of open conns for each address; further ones wait to be accepted
+    /// The maximum number of open connections for each address; others wait to be accepted
     #[arg(long, value_name = "N", default_value = "1000", value_parser = max_conns)]
     max_conns: usize,
-    /// Close a conn that has sent no message for this time
+    /// Close a connection that has sent no message for this time
     #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = quantity::duration)]
     idle: Duration,
-    /// Close a conn that has not accepted a reply for this time
+    /// Close a connection that has not accepted a reply for this time
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = quantity::duration)]
     write: Duration,
-    /// How long peers have to close their conns when the program stops
+    /// How long peers have to close their connections when the program stops
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = quantity::duration)]
     drain: Duration,
     #[command(flatten)]

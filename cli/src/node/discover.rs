@@ -16,7 +16,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints an address in each line, with its node id if the source knows it. No node is started, and no address is
-dialled. A host without a scheme or a port gets tcp and 7946 here; a node takes those at which it listens.
+dialled. For a host without a scheme or a port, this command shows tcp and 7946, whereas a node would use the scheme
+and the port at which it listens.
 
 Exit codes: 0 if addresses were found, 1 if none were or the answer has a problem, 2 if the source is invalid.
 

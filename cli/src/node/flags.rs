@@ -22,15 +22,15 @@ Without --config and --cluster, it starts the node that `rumormill init` or an i
 directory: systemd's STATE_DIRECTORY, or ~/.local/state/rumormill.
 
 Prints a line for each event: its addresses, members that join, are suspected, fail, return or leave, rumors,
-and messages. It replies to each request with the same text. Its own messages go to standard error.
+and messages. The node echoes each request back to its sender. Its log goes to standard error.
 
 On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
-signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node
-reads them again, and applies all changes, or none if one is invalid or needs a restart. New credentials and
+signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads
+its configuration. It applies all changes, or none if any of them is invalid or needs a restart. New credentials and
 revocations take effect even then.
 
-Exit codes: 0 if the node has left, 1 if it has failed, no member has got its last broadcasts, or messages were left
-in its broker, 2 if its configuration is invalid.
+Exit codes: 0 if the node has left its cluster; 1 if the node has failed, if no member has received its last
+broadcasts, or if its broker had undelivered messages; 2 if its configuration is invalid.
 
 Example: rumormill node --join rm1…
          rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0
@@ -38,7 +38,7 @@ Example: rumormill node --join rm1…
 pub(crate) struct Args {
     #[command(flatten)]
     config: ConfigArgs,
-    /// The file of the configuration if it exists. Otherwise the node starts from its state directory
+    /// Use this configuration file if it exists. Otherwise the node starts from its state directory
     #[arg(long, value_name = "FILE")]
     optional_config: Option<PathBuf>,
     /// Print JSON objects, one in each line
@@ -90,12 +90,12 @@ struct KeyFlags {
     /// transports of --listen [default: those of --listen]
     #[arg(long, value_name = "ADDR", value_parser = defaults::advertise)]
     advertise: Vec<defaults::Advertised>,
-    /// The address of a member to join (join); repeatable. tcp and port 7946 may be left out. Or an invitation,
-    /// which - reads from standard input [default: RUMORMILL_INVITATION]
+    /// The address of a member to join (join); repeatable. tcp and port 7946 may be left out. You can also pass an
+    /// invitation, or - to read one from standard input [default: RUMORMILL_INVITATION]
     #[arg(long, value_name = "ADDR")]
     join: Vec<String>,
-    /// A source of addresses to join, such as srv://NAME (discover); repeatable. With mdns and a secret,
-    /// --cluster is local and --listen is :7946 by default
+    /// A source of addresses to join, such as srv://NAME (discover); repeatable. With mdns and a secret, the defaults
+    /// are --cluster local and --listen :7946
     #[arg(long, value_name = "SOURCE")]
     discover: Vec<String>,
     /// The kind of network: lan, wan, satellite, local (node.preset)
@@ -122,7 +122,7 @@ struct KeyFlags {
     /// A tag, by which selectors find the node (node.tags); repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<String>,
-    /// Be ready only for so long after each POST /health of the service (node.health_ttl)
+    /// How long the node stays ready after each POST /health from your service (node.health_ttl)
     #[arg(long, value_name = "DURATION")]
     health_ttl: Option<String>,
     /// The format of messages: text or json (log.format)

@@ -10,8 +10,8 @@ use crate::{Result, output};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes the key of the node, the key with which it invites others, and its configuration into the state
-directory. `rumormill node` then starts it, and `rumormill invite` adds machines. Back up issuer.key: without
-it, no node is invited, renewed or removed.
+directory. `rumormill node` then starts it, and `rumormill invite` adds machines. Back up issuer.key: without it, you
+cannot invite or remove nodes, and their tickets are not renewed.
 
 Example: rumormill init orders && rumormill node")]
 pub(crate) struct Args {

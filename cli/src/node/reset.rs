@@ -7,8 +7,9 @@ use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Deletes the key, the ticket and the configuration of the node, which must not run. `rumormill init` or an
-invitation then makes a new one. Its cluster learns nothing of this: `rumormill remove` there frees the name.
+Deletes the key, the ticket and the configuration of the node. Stop the node first. `rumormill init` or an invitation
+then makes a new one. The old cluster is not notified: to free the node's name, run `rumormill remove` in that
+cluster.
 
 Example: rumormill reset && rumormill node --join rm1…")]
 pub(crate) struct Args {

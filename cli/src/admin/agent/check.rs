@@ -24,10 +24,11 @@ use crate::{
 #[command(
     mut_arg("json", |arg| arg.hide(true)),
     after_help = "\
-The node is ready while the program exits with 0. It takes no work after a run that has failed, and after this command
-has ended. Start the node with --health-ttl, so that it also waits for the first run. Run one check for each node.
+The node is ready while the program exits with 0. The node accepts no work after a failed run, or after this command
+has ended. Start the node with --health-ttl, so that it also accepts no work before the first run. Run one check for
+each node.
 
-No shell parses the arguments. The command waits for the node, and outlasts its restarts.
+The program runs without a shell. The command waits until the node is running, and reconnects if the node restarts.
 
 Example: rumormill check -- curl -fsS localhost:8080"
 )]

@@ -40,12 +40,13 @@ use crate::{
     mut_arg("json", |arg| arg.help("If the program fails and has printed JSON, return that as its error")),
     after_help = "\
 The program gets the request on its standard input, and the id of the calling node in RUMORMILL_FROM. What it prints is
-the reply. If it exits with another code than 0, the caller gets an error with the end of its standard error.
-The program gets SIGTERM at the caller's deadline, which is 5 s for `call` and `query` by default, and SIGKILL 2 s later.
-TRACEPARENT and TRACESTATE have the trace context of the call, if it has one.
+the reply. If the program's exit code is not 0, the caller receives an error that contains the end of the program's
+standard error. The program gets SIGTERM at the caller's deadline, which is 5 s for `call` and `query` by default, and
+SIGKILL 2 s later. TRACEPARENT and TRACESTATE have the trace context of the call, if it has one.
 
-No shell parses the arguments. When the program ends, its process group is killed. The command waits for the node,
-and outlasts its restarts. After SIGTERM or SIGINT, it finishes the calls that the node has accepted, for up to 5 s.
+The program runs without a shell. When the program ends, its process group is killed. The command waits until the node
+is running, and reconnects if the node restarts. After SIGTERM or SIGINT, it finishes the calls that the node has
+accepted, for up to 5 s.
 
 Example: rumormill handle load/1 --from any -- uptime
          rumormill handle backup/1 --from node1… --concurrency 1 --timeout 10m -- ./backup"

@@ -23,11 +23,12 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Calls all live members that match, including the node itself and those that drain. Prints each result as it arrives,
-with the name of its member before each line, and ends with the last one. With --json, each result is one line, and has
-the exact bytes of the reply.
+Calls all live members that match, including the node itself and draining members. Prints each result as it arrives,
+with the name of its member before each line, and exits after the last result. With --json, each result is one line,
+and has the exact bytes of the reply.
 
-Exit codes: 0 if all members have replied, 1 if one has failed, none matches, or the node is cut off.
+Exit codes: 0 if all members have replied; 1 if a call has failed, if no member matches, or if the node is cut off
+from its cluster.
 
 Example: rumormill query --tag role=web load/1
          rumormill query cache/flush/1 products --deadline 30s")]

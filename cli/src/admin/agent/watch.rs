@@ -31,14 +31,14 @@ use crate::{
     mut_arg("json", |arg| arg.hide(true)),
     after_help = "\
 Runs the program with the whole list of the ready members, at the start and after each change. The list is on its
-standard input, as a JSON array of objects with node, name, self, host, addresses and tags. One program runs at a time,
-and gets the latest list. If it fails, it runs again. Without a program, each list is printed as a line.
+standard input, as a JSON array of objects with node, name, self, host, addresses and tags. Runs never overlap, and
+each run receives the latest list. A run that fails is retried. Without a program, each list is printed as a line.
 
 With --topic, the program runs once for each message, in order, with the message on its standard input and the id of its
-origin in RUMORMILL_FROM. Messages from while the node or this command was down are missed.
+origin in RUMORMILL_FROM. Messages that are published while the node or this command is down are missed.
 
-No shell parses the arguments. When the program ends, its process group is killed. The command waits for the node,
-and outlasts its restarts.
+The program runs without a shell. When the program ends, its process group is killed. The command waits until the node
+is running, and reconnects if the node restarts.
 
 Example: rumormill watch --tag role=web -- ./write-upstreams
          rumormill watch --topic deploy --from node1… -- ./deploy"

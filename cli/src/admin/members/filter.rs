@@ -17,7 +17,8 @@ pub(super) struct Filter {
     /// Only members that are reached by one of these transports, or advertise such an address
     #[arg(long, value_name = "SCHEME", value_delimiter = ',')]
     transport: Vec<String>,
-    /// Only members whose tags match, as in role=search,zone!=b; NAME and !NAME ask whether a tag is there
+    /// Only members whose tags match, as in role=search,zone!=b; NAME requires that a tag is set, and !NAME that it is
+    /// not
     #[arg(long, value_name = "SELECTOR")]
     tag: Vec<Selector>,
 }

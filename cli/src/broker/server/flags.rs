@@ -12,8 +12,9 @@ use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
 By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
 each address and then `ready`. Messages go to standard error.
 
-A topic without an access list admits local clients, and holders of a certificate. No client of a listener for browsers
-is local. If a listener has accounts, it admits their holders in place of local clients. --open admits all clients.
+A topic without an access list admits local clients, and holders of a certificate. Clients of a listener for browsers
+never count as local. If a listener has accounts, it admits the clients that log in to one, instead of local clients.
+--open admits all clients.
 
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
@@ -61,13 +62,13 @@ struct KeyFlags {
     /// The file of its key, from `keygen` (server.identity)
     #[arg(long, value_name = "FILE")]
     identity: Option<String>,
-    /// Prove names in place of nodes: certificates of the authorities that certify clients, in PEM (server.ca)
+    /// Authenticate clients by certificate instead of node id: the CA certificates, in PEM (server.ca)
     #[arg(long, value_name = "FILE")]
     ca: Option<String>,
-    /// With --ca: the broker's certificate, and those that lead from it to an authority (server.cert)
+    /// With --ca: the broker's certificate, followed by any intermediate certificates (server.cert)
     #[arg(long, value_name = "FILE")]
     cert: Option<String>,
-    /// With --ca: the secret key of that certificate, in a file that only its owner can read (server.key)
+    /// With --ca: the private key of that certificate, in a file that only its owner can read (server.key)
     #[arg(long, value_name = "FILE")]
     key: Option<String>,
     /// The Unix socket for administration, or off (admin.socket)

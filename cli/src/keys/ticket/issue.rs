@@ -25,7 +25,8 @@ use crate::{
 #[command(after_help = "\
 An existing file is replaced in one step, so that a running node can read it again at any time. With --out, the
 command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds
-it by name or id. A member that has the issuer's key renews the ticket for as many days, again and again.
+it by name or id. If a member has the issuer's key, it keeps renewing the ticket, each time for the same number of
+days.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
 pub(super) struct Args {

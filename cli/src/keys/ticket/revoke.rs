@@ -18,8 +18,8 @@ use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A list has the revoked tickets of one issuer. Give it to one node by admission.revocations, and that passes it
-on to all members. A revocation cannot be taken back.
+A list has the revoked tickets of one issuer. Add the list to admission.revocations of one node, and that node passes
+it on to all members. A revocation cannot be taken back.
 
 Example: rumormill ticket revoke --cluster c --key issuer.key --list revoked db-7")]
 pub(super) struct Args {
@@ -32,10 +32,11 @@ pub(super) struct Args {
     /// The file of the list; it is created if it does not exist
     #[arg(long, value_name = "FILE", default_value = "revoked")]
     list: PathBuf,
-    /// Accept serials that look rounded
+    /// Accept a serial even if it looks as if jq or a spreadsheet has rounded it
     #[arg(long)]
     exact: bool,
-    /// The name or id of a node, a ticket as a file or as text, or its serial. Without any, the list is created
+    /// The name or id of a node, a ticket as a file or as text, or its serial. If you name none, the command only
+    /// creates the list
     #[arg(value_name = "TICKET")]
     tickets: Vec<String>,
 }
