@@ -1,5 +1,5 @@
-//! The program `rumormill`, as a library. It has the transports that its binary links, so this is the
-//! whole program with a transport of your own:
+//! The `rumormill` command, as a library. The command supports every transport that is linked into
+//! its binary, so this is all you need to build it with your own transport:
 //!
 //! ```no_run
 //! # mod my_transport {}

@@ -1,6 +1,7 @@
 //! The compression of calls, items and topics. See [`Compression`].
 //!
-//! Compressed bytes are their expanded length in four bytes, followed by one block of LZ4.
+//! A compressed payload consists of its decompressed length in four bytes, followed by one LZ4
+//! block.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "compression")]

@@ -1,11 +1,13 @@
 //! The configuration of a node or a broker, and where each value comes from.
 //!
-//! A program that embeds a node needs only `Node::builder`, which takes all keys.
+//! To embed a node, you need only `Node::builder`, which can set every configuration key.
 //!
-//! [`Settings`] are plain structs. They are loaded from a TOML file, the environment and the steps of the
-//! builder or flags, each of which overrides the one before. An error lists all problems at once. A table has
-//! each key with its meaning, the values that it takes, its default, and whether a running node can
-//! apply a change. Reading, printing and the reference page use this table.
+//! [`Settings`] are plain structs. They are loaded from a TOML file, then from environment
+//! variables, and then from builder methods or command-line flags. A later source overrides an
+//! earlier one. If the configuration is invalid, the error lists all problems at once. One table in
+//! this crate describes each key: its meaning, its allowed values, its default, and whether a
+//! running node can apply a change. Parsing, printing and the reference page are all driven by that
+//! table.
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,6 +1,8 @@
-//! The sources by which a node finds its cluster, each behind the cargo feature of its name.
+//! The built-in sources through which a node discovers its cluster. Each is enabled by the cargo
+//! feature of the same name.
 //!
-//! Each module exports a `FACTORY`, and submits it. Programs name a source in the key `discover`.
+//! Each module exports a `FACTORY`, and submits it. To use a source, name it in the configuration
+//! key `discover`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "exec")]

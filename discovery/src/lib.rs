@@ -1,12 +1,13 @@
 //! Sources of addresses at which a node finds its cluster, chosen by name at run time.
 //!
-//! A node's key `discover` names sources as `scheme://rest?option=value`. The scheme selects a
-//! [`Factory`], which builds a [`Source`]. The node asks the source for [`Candidate`]s while it is alone,
-//! and now and then afterwards.
+//! The configuration key `discover` lists a node's sources, each as `scheme://rest?option=value`.
+//! The scheme selects a [`Factory`], which builds a [`Source`]. The node asks the source for
+//! [`Candidate`]s while it is alone, and periodically after it has joined.
 //!
 //! A candidate is only a hint. The node resolves its host name, checks the result against its dial
-//! policy, and admits the peer or not. So a source may return addresses that are stale, or the node's own.
-//! The node also sets the deadline, keeps the last list after an error, and logs the error.
+//! policy, and decides whether to admit the peer. So your source may return stale addresses, or
+//! those of the node itself. The node also applies a timeout to each call of the source. If a call
+//! fails, the node logs the error and keeps the previous list.
 //!
 //! # Writing a source
 //!
@@ -51,9 +52,10 @@
 //! # }
 //! ```
 //!
-//! A program has the source if it links the crate: `use my_source as _;`. That crate can depend on
-//! `rumormill-discovery` alone, which is the module `rumormill::discovery`. Its feature `testing` adds the module
-//! `testing`, which checks a source against this contract.
+//! To use the source, a program links your crate with `use my_source as _;`. Your crate needs to
+//! depend only on `rumormill-discovery`, which `rumormill` re-exports as `rumormill::discovery`.
+//! The feature `testing` of that crate adds the module `testing`, which checks a source against
+//! this contract.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod source;

@@ -1,9 +1,10 @@
 //! Encrypted messages between nodes, over any transport.
 //!
-//! An [`Endpoint`] has a node's identity, its cluster, any number of transports and listeners, and
-//! a table of peers. [`send_to`](Endpoint::send_to) queues a message for an address and never waits; the
-//! endpoint dials connections in the background, keeps them, and dials again when they break. Received
-//! messages come out of an inbox, with the id of the node that has verifiably sent them.
+//! An [`Endpoint`] sends and receives messages for one node of a cluster, over any number of
+//! transports and listeners. [`send_to`](Endpoint::send_to) queues a message for an address and
+//! never waits. The endpoint dials connections in the background, keeps them open, and dials again
+//! when they break. You read received messages from an inbox, each with the authenticated id of its
+//! sender.
 //!
 //! ```
 //! # mod rumormill { pub use {rumormill_endpoint::Secret, rumormill_endpoint as endpoint}; }
@@ -24,29 +25,36 @@
 //! # }
 //! ```
 //!
-//! A program that knows its peers by id begins with [`Endpoint::start`] instead. It sends with
-//! [`Endpoint::send`] and [`Endpoint::request`], and gets one [`Inbox`] for each [`Class`].
+//! If you address peers by id, create the endpoint with [`Endpoint::start`] instead. You then send
+//! with [`Endpoint::send`] and [`Endpoint::request`], and get one [`Inbox`] for each [`Class`] of
+//! messages.
 //!
 //! # Guarantees
 //!
-//! - **Origin:** a message comes from the node that it names, and no other host can read it. Two nodes
-//!   agree on a session key when they meet, and encrypt their frames with it. A frame that
-//!   was replayed, altered, redirected, or sent before a restart is refused and counted
+//! - **Origin:** a message comes from the node that it names, and no other host can read it. Two
+//!   nodes agree on a session key in their handshake, and encrypt their frames with it. A frame
+//!   that was replayed, altered, redirected, or sent before a restart is refused and counted
 //!   ([`Rejected`]).
-//! - **Delivery:** at most once. Over a stream, the messages of a class arrive in order as long as
-//!   the conn lives, with these exceptions. Messages of up to 64 KiB pass longer ones that would hold
-//!   them up for more than a quarter of a second, and an urgent message too long for packets may
-//!   arrive after shorter ones. Short messages of `send_to` also pass a queue that has stood for
-//!   seconds. When a better conn takes over a class, its first messages may
-//!   overtake the last ones on the other. A message that was accepted and never left the node is
-//!   counted by reason ([`Dropped`]); one that a transport had accepted when its connection died is
-//!   *uncertain*. A [`request`](Endpoint::request) and a [`transfer`](Endpoint::transfer) are the acked forms.
-//! - **Progress:** long messages travel in pieces, however slow the link is, and a new conn goes on
-//!   where the last one has ended.
-//! - **Bounds:** [`Config`] bounds every queue and table, and their overflow is counted.
+//! - **Delivery:** a message arrives at most once. If the endpoint drops a queued message without
+//!   sending it, it counts the reason ([`Dropped`]). If a connection breaks after the transport has
+//!   accepted a message, that message is *uncertain*: it may or may not have arrived. Use
+//!   [`request`](Endpoint::request) or [`transfer`](Endpoint::transfer) if you need an ack.
+//! - **Order:** over a stream transport, the messages of one class arrive in order as long as the
+//!   connection lasts, with these exceptions:
+//!   - A message of up to 64 KiB overtakes a larger one that would delay it for more than a quarter
+//!     of a second.
+//!   - An urgent message that is too large for a packet may arrive after smaller ones.
+//!   - Small messages of `send_to` overtake a queue that has been backed up for seconds.
+//!   - When a class moves to a better connection, the first messages on the new connection may
+//!     overtake the last ones on the old connection.
+//! - **Progress:** a large message is sent in pieces, so it makes progress however slow the link
+//!   is. If its connection breaks, the next connection resumes where that one stopped.
+//! - **Bounds:** [`Config`] limits the size of every queue and table, and every overflow is
+//!   counted.
 //!
-//! Nodes with [`Signing::Always`] sign their frames instead, which others on the path can read. With
-//! [`Config::confidential`], an endpoint refuses them over transports that do not encrypt.
+//! A node with [`Signing::Always`] signs its frames instead of encrypting them, so other hosts on
+//! the path can read them. Set [`Config::confidential`] to refuse such nodes over transports that
+//! do not encrypt.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The docs of `Endpoint` list its methods in the order of these modules.

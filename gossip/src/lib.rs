@@ -1,8 +1,9 @@
 //! Cluster membership with failure detection, and broadcasts to all members.
 //!
-//! [`Gossip`] is the membership of one node. It lists the [members](Gossip::members), reports
-//! [events](Gossip::events), and has the [topics](Gossip::topic). A `rumormill::Node` starts one and
-//! joins the cluster with it. A program with an endpoint of its own calls [`Gossip::start`].
+//! [`Gossip`] is one node's view of the membership. It lists the [members](Gossip::members),
+//! reports [events](Gossip::events), and gives access to the [topics](Gossip::topic). A
+//! `rumormill::Node` starts a `Gossip` for you. If you run your own endpoint instead, call
+//! [`Gossip::start`].
 //!
 //! ```
 //! # mod rumormill { pub use {rumormill_gossip::TopicEvent, rumormill_gossip as gossip}; }
@@ -30,40 +31,45 @@
 //! # Members
 //!
 //! Members detect each other's failures by SWIM (Das, Gupta, Motivala 2002) with the extensions of
-//! Lifeguard (arXiv 1707.00788), and spread updates with the probes themselves. Each member signs
-//! its own record, which has its [`Profile`]. Accusations by others are signed by them, and count for one
-//! [`Version`] of that record.
+//! Lifeguard (arXiv 1707.00788), and piggyback updates on their probes. Each member signs its own
+//! record, which contains its [`Profile`]. A member that suspects another one signs its accusation,
+//! which applies to only one [`Version`] of the other member's record.
 //!
 //! # Rumors and topics
 //!
-//! A rumor is a message from one member to all ([`Gossip::broadcast`]). Its
-//! origin signs it, and it travels at once over a tree that each node computes from the members, so
-//! that each gets one copy. Members find lost rumors by comparing digests, as long as another member
-//! keeps them. An idle cluster sends nothing for rumors.
+//! A rumor is a message from one member to all ([`Gossip::broadcast`]). Its origin signs it, and
+//! sends it at once along a tree that each node computes from the member list, so that every member
+//! gets one copy. Members compare digests to detect lost rumors, and can recover a rumor as long as
+//! another member still keeps it. An idle cluster sends nothing for rumors.
 //!
-//! A [`Topic`] is a name for broadcasts over the tree that arrive in the order of their origin.
+//! A [`Topic`] is a named channel of such broadcasts. It delivers each member's messages in the
+//! order in which that member published them.
 //!
 //! # Guarantees
 //!
 //! - **Records cannot be forged.** A record is accepted only if its member has signed it, for this
-//!   cluster. Only a higher version replaces it, and a forgotten one does not return by replay.
-//! - **Accusations can be refuted,** by their subject alone, with a higher version. A member that
-//!   accuses others falsely makes them appear suspected for a moment. It cannot make a member fail
-//!   that is alive and reachable: each node declares a member failed only after it has suspected it
-//!   itself for the shortest timeout ([`Config::second_opinion`]). The number of accusations by one
-//!   member is bounded.
-//! - **A rumor is delivered at most once** in each run of a node, and always under its true origin.
-//!   A member receives it if, within [`Dissemination::kept`], it is connected to a member that
-//!   keeps it. Otherwise, or if it is more than 65,536 rumors of an origin behind,
-//!   it gets a [`Gap`] once, as soon as a later rumor of that origin has arrived and the missing one cannot arrive
-//!   any more. No number is both delivered and in a gap. Rumors may arrive out of order; their
-//!   numbers show it. That also holds if the origin has restarted meanwhile. A member that returns after a long
-//!   absence gets the last rumors of each start, and so a gap for the others.
-//! - **A joiner is guaranteed the rumors from its join on.** Older ones may arrive, or not.
-//! - **No member can suppress the rumors of others by false claims.** Only a number that the origin
-//!   has signed shows that there are lower ones. How many rumors of an origin are passed on is
-//!   bounded.
-//! - **A leaving node learns how many members have confirmed it** ([`LeaveReport`]).
+//!   cluster. Only a higher version replaces it, and replaying a record that a node has forgotten
+//!   does not bring it back.
+//! - **Accusations can be refuted.** Only the accused member can do that, by signing a higher
+//!   version of its record. A member that accuses others falsely makes them appear suspected for a
+//!   moment. It cannot get a live, reachable member declared failed, because each node first has to
+//!   suspect that member on its own for at least the minimum suspicion timeout
+//!   ([`Config::second_opinion`]). The number of accusations by one member is bounded.
+//! - **A rumor is delivered at most once** between a node's start and its shutdown, and always with
+//!   its true origin. Rumors may arrive out of order, which you can see from their sequence
+//!   numbers.
+//! - **A missed rumor is reported as a [`Gap`].** A member receives a rumor if, within
+//!   [`Dissemination::kept`], it is connected to a member that keeps the rumor. If it is not, or if
+//!   it falls more than 65,536 rumors behind one origin, it gets one gap instead. The gap is reported
+//!   once a later rumor from that origin has arrived and the missing one can no longer arrive. No
+//!   rumor is both delivered and part of a gap. This holds even if the origin has restarted: a member
+//!   that returns after a long absence gets the last rumors from each run of the origin, and a gap
+//!   for the earlier ones.
+//! - **These guarantees begin when a node joins.** It may or may not receive older rumors.
+//! - **No member can suppress the rumors of others by false claims.** A node concludes that it has
+//!   missed rumors only from a later sequence number that their origin has signed. Members forward
+//!   only a limited number of rumors for each origin.
+//! - **A leaving node learns how many members have confirmed its leave** ([`LeaveReport`]).
 //! - **Everything is bounded** by [`Config`] or a constant, and what is refused or dropped is
 //!   counted ([`Counters`]).
 #![cfg_attr(docsrs, feature(doc_cfg))]

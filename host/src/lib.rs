@@ -1,5 +1,5 @@
-//! A node or a broker as a process hosts it: the builder and the handle that programs use, the admin API with its
-//! metrics, and the broker in a node or by itself.
+//! Runs a node or a broker in a process. This crate has the node's builder and handle, the admin
+//! API with its metrics, and the code that runs a broker, either inside a node or standalone.
 //!
 //! Programs use all of this through the crate `rumormill`, which also links the transports.
 #![cfg_attr(docsrs, feature(doc_cfg))]

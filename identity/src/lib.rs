@@ -22,10 +22,10 @@
 //! A program signs messages of its own with [`SecretKey::sign_message`], and verifies them with
 //! [`SignedMessage::verify`].
 //!
-//! The feature `tls` adds what transports that encrypt need: credentials from the files of a
-//! certificate authority, and the module `tls`, by which both sides of a handshake verify each
-//! other. Without it, nothing of TLS is compiled. It needs one of the features `ring`, which is the default,
-//! and `aws-lc-rs`.
+//! The feature `tls` adds what encrypting transports need: credentials that are loaded from the
+//! files of a certificate authority, and the module `tls`, with which both sides of a handshake
+//! verify each other. Without the feature, no TLS code is compiled. With it, you also need a crypto
+//! provider: the feature `ring`, which is the default, or `aws-lc-rs`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc(hidden)]

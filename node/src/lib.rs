@@ -1,7 +1,8 @@
-//! A running node: its start, its joins, its admission, its addresses and its leave; and a client of a cluster.
+//! The life cycle of a node: starting, joining a cluster, admitting peers, advertising addresses,
+//! and leaving. This crate also has the client that calls a cluster without joining it.
 //!
-//! It knows neither the admin API nor the broker. `rumormill-host` adds those, and has the `Node` that programs use
-//! through the crate `rumormill`.
+//! The admin API and the broker are not part of this crate. `rumormill-host` adds them, and defines
+//! the `Node` that you use through the crate `rumormill`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // Its types are only for `rumormill-host`.

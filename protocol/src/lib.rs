@@ -1,8 +1,9 @@
 //! Named protocols between nodes: calls with handlers, streams and queries.
 //!
-//! A node serves any number of [`Protocol`]s. Each has a name, a handler, and a bounded queue of its
-//! own, so none can stall another. [`Protocols`] adds and removes them, and calls those of other nodes
-//! or of this one. A `rumormill::Node` has the same methods.
+//! A node serves any number of [`Protocol`]s. Each has a name, a handler, and its own bounded
+//! queue, so a backlog in one protocol does not stall the others. A handler that blocks its thread
+//! can still delay them. Use [`Protocols`] to add and remove protocols, and to call those of other
+//! nodes or of this node. A `rumormill::Node` has the same methods.
 //!
 //! ```
 //! # mod rumormill { pub use {rumormill_protocol::Protocol, rumormill_protocol as protocol}; }

@@ -1,9 +1,8 @@
 //! The transports of a program, by name.
 //!
-//! A [`Registry`] has the transports of a program by the schemes of their addresses, and builds
-//! each of them once, at its first use. It names no transport itself: each transport crate that the
-//! program links registers its own [`Factory`](rumormill_transport_api::Factory), or the program
-//! passes it in.
+//! A [`Registry`] maps the scheme of an address to a transport, and builds each transport once,
+//! when it is first used. No transport is built in. Each transport crate that you link registers
+//! its own [`Factory`](rumormill_transport_api::Factory), or you pass the factories in yourself.
 //!
 //! # How a transport is registered
 //!
@@ -14,8 +13,8 @@
 //! | is a C program with a Rust `staticlib` that has it | only under fat LTO: otherwise the linker drops it |
 //! | is built for a platform without start-up code (some wasm targets) | no |
 //!
-//! A program as in the last two rows passes the factories itself, with [`Registry::of`] or
-//! [`Registry::register`], which works everywhere.
+//! In the last two cases, pass the factories to [`Registry::of`] or [`Registry::register`]. That
+//! works on every platform.
 //!
 //! ```
 //! use rumormill_registry::{Error, Registry};

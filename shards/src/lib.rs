@@ -1,7 +1,8 @@
-//! Shards: state in memory for each key, at one member, that moves with its owner.
+//! Shards keep the state of each key in the memory of one member, and move that state when the key
+//! gets a new owner.
 //!
-//! `node.shards` returns the [`Shards`] of a placement. The guide, `docs/guide/shards.md`, says what is promised
-//! during restarts, crashes and splits.
+//! `node.shards` returns the [`Shards`] of a placement. The guide, `docs/guide/shards.md`,
+//! describes the guarantees during restarts, crashes and network partitions.
 //!
 //! ```
 //! # use serde::{Deserialize, Serialize};
@@ -20,10 +21,12 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The placement says where a partition should be, and its token says where it is. The views of members may differ, so
-//! only the token decides who runs handlers. A holder pushes each partition to its owner, and a member makes a token
-//! only when all members have shown that there is none. A holder that may have been reported failed asks the same
-//! question before it serves again.
+//! Keys are grouped into partitions. The placement computes the *owner* of each partition, which is
+//! the member that should serve it. Members may disagree about the owner, because their views can
+//! differ. So each partition also has a token, and only the *holder* of that token runs the
+//! partition's handlers. A holder that is not the owner hands the partition over to the owner. A
+//! member creates a new token only after all members have confirmed that none exists. A holder that
+//! may have been reported failed checks with all members in the same way before it serves again.
 
 mod shards;
 

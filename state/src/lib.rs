@@ -1,9 +1,10 @@
 //! What the members of a cluster know of each other: views, state, tags, owners of keys and shared values.
 //!
-//! Each member has a [`MemberState`]: keys and values that only it writes. It signs them as a whole, so
-//! a reader always sees a state that the member really had. Tags and [`Readiness`] are a part of it. A
-//! [`View`] has all live members with their state, a [`Selector`] chooses members by their tags, and
-//! [`Owners`] assigns keys to them. `node.state()` returns the [`ClusterState`], which has all calls.
+//! Each member has a [`MemberState`]: keys and values that only it writes. The member signs its
+//! state as a whole, so a reader never sees half of an update. Tags and [`Readiness`] are a part of
+//! it. A [`View`] has all live members with their state, a [`Selector`] chooses members by their
+//! tags, and [`Owners`] assigns keys to them. `node.state()` returns the [`ClusterState`], which is
+//! the entry point to all of these.
 //!
 //! ```
 //! # async fn example(state: rumormill_state::ClusterState) -> Result<(), Box<dyn std::error::Error>> {
@@ -19,7 +20,7 @@
 //! # }
 //! ```
 //!
-//! A cluster that uses none of this sends nothing for it.
+//! These features cause no network traffic unless you use them.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod cluster_state;

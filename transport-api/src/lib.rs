@@ -24,18 +24,19 @@
 //!
 //! # Three rules
 //!
-//! 1. **An error ends a half.** A [`Reader`] or [`Writer`] that returned an error is finished, and
-//!    returns [`Error::Closed`] from then on. The other half is not affected. A transport never
-//!    ends, and a listener ends only with [`Error::Finished`]. One error ends nothing: `send`
-//!    returns [`Error::TooLarge`] before it takes any message.
-//! 2. **Every future may be dropped** at any await, and this loses, repeats and reorders nothing.
-//!    Readers keep partial messages in themselves. Writers move the batch into themselves before
-//!    their first await. Dropping a future may also stop its work, and the next call on that half
-//!    resumes it. Only dropping the half itself loses its pending messages.
-//! 3. **Timeouts belong to the caller**, who wraps any future in a timeout and loses nothing, by
-//!    rule 2. Transports only have the timers of their protocol: retransmissions, the delay between
-//!    attempts to connect to several addresses, a listener's deadline for handshakes, and simulated
-//!    time.
+//! 1. **An error closes one direction.** A connection has two *halves*, a [`Reader`] and a
+//!    [`Writer`]. After a half has returned an error, it is closed, and returns [`Error::Closed`]
+//!    from then on. The other half keeps working. The exception is [`Error::TooLarge`]: `send`
+//!    returns it before it takes any message, and the writer stays open. An error never closes a
+//!    transport, and only [`Error::Finished`] closes a listener.
+//! 2. **Every future is cancel-safe.** Dropping it at any await must not lose, repeat or reorder
+//!    messages. So a reader keeps partial messages in `self`, and a writer moves the batch into
+//!    `self` before its first await. Dropping a future may also stop its work, and the next call on
+//!    that half resumes it. Only dropping the half itself loses its pending messages.
+//! 3. **The caller sets the timeouts.** Because of rule 2, it can wrap any future in a timeout
+//!    without losing messages. A transport runs only the timers that its protocol needs:
+//!    retransmissions, the delay between attempts to connect to several addresses, a listener's
+//!    deadline for handshakes, and simulated time.
 //!
 //! The docs of each item have the details, and those of the traits say what a caller may rely on.
 //! The crate `rumormill-transport-conformance` tests that a transport keeps the contract: one macro
@@ -43,11 +44,12 @@
 //!
 //! # Many small messages
 //!
-//! A message of its own allocation costs more than sending 64 bytes. [`Batch::push_slice`] copies a
+//! Allocating memory for a message costs more than sending 64 bytes. [`Batch::push_slice`] copies a
 //! message into a buffer that the batch shares with the writer, and [`Reader::recv_batch`] returns
-//! messages as slices of the buffer into which they were read. Neither allocates anything per message.
-//! [`Batch::push`] and [`Reader::recv`] pass messages as [`Bytes`](bytes::Bytes), which is better for
-//! those that are long, shared or kept. All of them send and receive the same messages.
+//! messages as slices of the buffer into which they were read. Neither allocates anything per
+//! message. [`Batch::push`] and [`Reader::recv`] pass messages as [`Bytes`](bytes::Bytes), which is
+//! better for messages that are large, shared or kept for long. You can mix these methods, because
+//! they send and receive the same messages.
 //!
 //! # Helpers
 //!
@@ -67,17 +69,17 @@
 //!
 //! 1. For a protocol that is a byte stream, return [`FrameReader`] and [`FrameWriter`] around its
 //!    halves. They provide framing, batching, limits and rule 2. For other protocols, implement
-//!    [`Reader`] and [`Writer`]. An API that is based on completions instead of readiness runs in a
-//!    task of its own behind bounded channels, which ensures rule 2.
+//!    [`Reader`] and [`Writer`]. If your API is based on completions instead of readiness, run it
+//!    in its own task, and talk to that task over bounded channels. That satisfies rule 2.
 //! 2. Implement [`Transport`] and [`Listener`] with `async fn`s. Parse the address with
 //!    an [`AddrSyntax`] or with code of your own, refuse unsupported targets in `dial`
 //!    ([`Target::refuse_expectation`], [`Target::refuse_from`]), and convert [`Options`] to a
 //!    struct of settings once. If an address is not a `host:port` that this machine resolves,
 //!    implement [`Transport::describe_addr`].
 //! 3. Export a [`Factory`] as a `const`, and [`submit!`] it.
-//! 4. Add one line to `tests/conformance.rs`.
+//! 4. Run the conformance tests: call the macro `suite!` in `tests/conformance.rs`.
 //!
-//! The crate of a transport can depend on `rumormill-transport-api` alone, which is the module
+//! Your crate needs to depend only on `rumormill-transport-api`, which `rumormill` re-exports as
 //! `rumormill::transport`.
 //!
 //! ```

@@ -7,8 +7,8 @@
 //! suite!(Fixture::new(Tcp::default(), "tcp://127.0.0.1:0"));
 //! ```
 //!
-//! No other dependency is needed. The checks move a lot of data. In a workspace of your own, optimise
-//! this crate to keep them quick:
+//! No other dependency is needed. The checks move a lot of data. In your own workspace, compile
+//! this crate with optimizations to keep them fast:
 //!
 //! ```toml
 //! [profile.dev.package.rumormill-transport-conformance]
@@ -17,21 +17,22 @@
 //!
 //! The macro generates a `#[test]` for each entry of [`CHECKS`]. A check skips what a transport
 //! does not promise by its [`Caps`](rumormill_transport_api::Caps): a datagram may get lost, but
-//! must not be altered, and a transport without an end needs no clean close. A check that does not
-//! apply says so on standard output and passes.
+//! must not be altered, and a transport that cannot signal the end of a connection needs no clean
+//! close. A check that does not apply says so on standard output and passes.
 //!
 //! A transport that cannot dial itself needs [a second instance](Fixture::dial_from) in its fixture.
 //!
 //! If the fixture has a [raw dialer](Fixture::raw), the checks also send hostile bytes. Checks that
-//! lack this or something else are listed once on standard error, with what to add, also where the
-//! harness captures the output of tests. `cargo test checks_that_cannot_run` prints the list alone.
+//! cannot run because the fixture lacks something are listed once on standard error, together with
+//! what you need to add. The list is printed even if the test harness captures output.
+//! `cargo test checks_that_cannot_run` prints the list alone.
 //!
-//! The same report names a transport that notices a missing listener, but does not say so with
-//! [`Error::no_listener`](rumormill_transport_api::Error::no_listener). No test fails for that, since such a
-//! transport works: nodes only take longer to detect a crash.
+//! The same list warns you if your transport notices a missing listener, but does not report it
+//! with [`Error::no_listener`](rumormill_transport_api::Error::no_listener). No test fails for
+//! that, since such a transport works: nodes only take longer to detect a crash.
 //!
-//! Checks that count file descriptors or memory or need a thousand connections run in a process of their
-//! own: the test starts its own program again with only itself in it.
+//! Checks that count file descriptors or memory or need a thousand connections run in a separate
+//! process: the test starts the test binary again, and runs only itself there.
 //!
 //! The tests of this crate show that each check detects its defect: for each check there is a
 //! transport with one deliberate defect that fails exactly this check.

@@ -1,45 +1,50 @@
 //! Messages over DTLS 1.2 and 1.3: scheme `dtls`, addresses `dtls://host:port`.
 //!
-//! Each message is a record in a datagram of its own. It arrives whole and unaltered, at most once, perhaps
-//! late, or not at all. Both sides always authenticate.
+//! Each message is one DTLS record in its own datagram. It arrives whole, unaltered and at most
+//! once, but it may be delayed or lost. Both sides always authenticate.
 //!
 //! - **Versions**: a dial uses DTLS 1.3, or 1.2 with the option `version=1.2`. Listeners accept both.
-//! - **Cookies**: a listener keeps nothing for a peer until that has shown that it receives what is sent to
-//!   its address. No reply to a peer without a cookie is longer than its request.
+//! - **Cookies**: a listener stores no state for a peer until the peer has returned a cookie, which
+//!   proves that it receives packets at its address. No reply to a peer without a cookie is longer
+//!   than its request.
 //! - **Sockets**: a listener has one, and each dial has its own. So there can be any number of connections between
 //!   two peers. A dial cannot come [from](Target::from) a listener.
-//! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)). The peer is told
-//!   several times, since any datagram may be lost. If all are, or if the program is killed, the peer is only
-//!   silent: protocols above need timeouts.
-//! - **Keep reading**: only the reader answers when the peer repeats the end of a handshake, and sees that
-//!   the peer has acknowledged new keys. DTLS 1.3 renews them after about 8 million messages.
-//! - **Peers that begin again** at the same address, after they have lost the conn, replace it: it is
-//!   [`Cut`](rumormill_transport_api::Error::Cut), if it is still read. A peer whose address changes has to
-//!   dial again.
+//! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)). The close
+//!   notification is sent several times, since any datagram may be lost. If all copies are lost, or
+//!   if the process is killed, the peer sees only silence, so your protocol needs timeouts.
+//! - **Keep reading**: the connection handles some control messages only while you read from it.
+//!   The reader answers a peer that retransmits the end of its handshake, and processes the peer's
+//!   acks of new keys. DTLS 1.3 renews its keys after about 8 million messages.
+//! - **Reconnecting**: if a peer has lost its connection and dials again from the same address, the
+//!   new connection replaces the old one. A read from the old one returns
+//!   [`Cut`](rumormill_transport_api::Error::Cut). A peer whose address changes has to dial again.
 //!
 //! # Identity
 //!
-//! DTLS takes ECDSA keys only. A node makes one on the curve P-256 when it starts, and shows a certificate for
-//! it that the node's own key has signed.
-//! With authorities, a peer proves a name, as
-//! over `tls`. Its key must be an ECDSA key on the curve P-256 or P-384, and one of the listed authorities must
-//! have issued its certificate, since no others are sent.
+//! This transport supports only ECDSA keys. A node generates a P-256 key when it starts, and
+//! presents a certificate for it that is signed with the node's own key. If you configure
+//! certificate authorities, a peer proves a name instead, as over `tls`. Its key must be an ECDSA
+//! key on the curve P-256 or P-384, and one of the listed authorities must have issued its
+//! certificate directly, since intermediate certificates are not sent.
 //!
 //! # Sizes
 //!
-//! A message has at most 16,384 bytes. Those that are longer than [`Caps::packet`] are fragmented, and lost
-//! with any fragment, as over `udp`. An endpoint probes for the packet size of the path in the same way, too.
+//! A message has at most 16,384 bytes. A message that is larger than [`Caps::packet`] is
+//! fragmented, and is lost if any fragment is lost. As over `udp`, an endpoint probes for the
+//! packet size of the path.
 //!
 //! # Limits
 //!
-//! Those of the socket are the same as for `udp`, and the limit `peers` counts only peers that have returned a
-//! cookie. Handshakes are limited by [`Settings::handshakes`] and [`Settings::handshake`].
+//! The socket has the same limits as for `udp`, except that the limit `peers` counts only peers
+//! that have returned a cookie. Handshakes are limited by [`Settings::handshakes`] and
+//! [`Settings::handshake`].
 //!
 //! # Other implementations
 //!
-//! Tested with the client and server of OpenSSL 3.0, which speak DTLS 1.2. DTLS 1.3 has been tested between
-//! rumormill's own peers only. A client must send its ClientHello in one datagram, offer a key for X25519,
-//! P-256 or P-384 in it, and, with DTLS 1.2, ChaCha20-Poly1305.
+//! Tested with the client and server of OpenSSL 3.0, which speak DTLS 1.2. DTLS 1.3 has been tested
+//! between rumormill's own peers only. A client must send its ClientHello in one datagram, and
+//! offer a key for X25519, P-256 or P-384 in it. With DTLS 1.2, it must also offer
+//! ChaCha20-Poly1305.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;

@@ -2,14 +2,15 @@
 //!
 //! Transports that share a [`Network`] reach each other, each from a host of its own. The links
 //! between hosts are perfect until they are set to delay, lose or duplicate messages, or are
-//! partitioned. Under tokio's paused clock a day of faults takes no time, and runs are repeatable:
-//! see [`Network`].
+//! partitioned. With tokio's clock paused, you can simulate a day of faults without waiting, and
+//! runs are repeatable: see [`Network`].
 //!
 //! # Addresses
 //! `mem://host`, `mem://host:name`, `mem://host/name`: the host ends at the first `:` or `/`, and a
-//! dial must match the whole. An address without a host means that of the transport
-//! ([`Settings::host`]). The name `:0` stands for an unused port. One instance may listen on any
-//! number of hosts, and connections that it accepts there send from there.
+//! dial must match the listener's whole address. An address without a host refers to the
+//! transport's own host ([`Settings::host`]). The name `:0` stands for an unused port. One instance
+//! may listen on any number of hosts, and an accepted connection sends from the host on which it
+//! was accepted.
 //!
 //! # Two modes
 //! [`Settings::delivery`] chooses the mode, and the option `delivery=datagram` in an address sets

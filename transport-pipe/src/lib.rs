@@ -6,22 +6,25 @@
 //! # The name
 //! - `pipe://app` is the pipe `\\.\pipe\app`. A name has up to 247 characters, without slashes, backslashes and control
 //!   characters. Case makes no difference.
-//! - **Access**: only processes of the listener's user may connect. If the listener runs with elevated rights, these
-//!   are all processes of administrators that have them, too. Other machines are refused. There is no setting that
-//!   admits others, because Windows would also let them take clients from the listener.
+//! - **Access**: only processes of the listener's user may connect. If the listener runs with
+//!   elevated rights, any elevated process of an administrator may connect. Other machines are
+//!   refused. There is no setting that admits others, because Windows would also let them take
+//!   clients from the listener.
 //! - **A name in use is refused** with `Error::InUse`. It stays in use until the
 //!   listener and all of its connections are closed at both ends.
 //!
 //! # Dialling
 //! - If clients come faster than the listener accepts them, a dial waits. It is
 //!   `Error::NoListener` only if no process listens.
-//! - The first process that listens at the name gets the connections, also if it is one of another user. No identity can be
-//!   proven here, so nodes and brokers authenticate their peers above.
-//! - Dialers have no address: theirs is `pipe://`.
+//! - The first process that listens at the name gets the connections, even if it belongs to another
+//!   user. The transport cannot prove an identity, so nodes and brokers authenticate their peers
+//!   themselves.
+//! - The address of a dialer is always `pipe://`, without a name.
 //!
 //! # Closing
-//! Each direction ends by itself (`End::Half`), by an empty message of the pipe. A
-//! dropped writer and one that was closed are both read as the end, unless the drop leaves half a message behind.
+//! Each direction closes independently (`End::Half`), with an empty pipe message as the signal. The
+//! peer sees a normal end of the stream whether the writer was closed or dropped, unless it was
+//! dropped in the middle of a message.
 //!
 //! The fields of `Settings` document all settings and their defaults. The same names are options in addresses and
 //! configuration. On other systems this crate is empty, and the scheme `pipe` is unknown.

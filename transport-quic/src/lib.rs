@@ -1,35 +1,39 @@
 //! Messages over QUIC: scheme `quic`, addresses `quic://host:port`.
 //!
-//! TLS 1.3 encrypts everything, and both sides always authenticate. A conn is one bidirectional
-//! stream. Messages are framed in both directions as `rumormill-transport-api` defines it: the
-//! length in four big-endian bytes, then the payload. Peers must negotiate the protocol
-//! `rumormill/1` (ALPN). The transport uses QUIC version 1 (RFC 9000) without datagrams and
-//! unidirectional streams.
+//! TLS 1.3 encrypts everything, and both sides always authenticate. On this page, a *conn* is what
+//! `dial` and `accept` return, and a *connection* is a QUIC connection. Each conn is one
+//! bidirectional stream of a connection. Messages are framed in both directions as
+//! `rumormill-transport-api` defines it: the length in four big-endian bytes, then the payload.
+//! Peers must negotiate the protocol `rumormill/1` (ALPN). The transport uses QUIC version 1
+//! (RFC 9000) without datagrams and unidirectional streams.
 //!
-//! - **Conns share a connection**: all dials from one socket to one address with the same
-//!   expectation ([`Target::expect`]). The first one does a handshake, which takes one round trip,
-//!   or two if the listener is busy. Further ones cost nothing, except that the 112th may have to
-//!   wait until the listener allows more, about 10 ms after the handshake. A connection that was dialled
-//!   without an expectation is never used for a dial with one, and an accepted connection is never
-//!   used for dials. Simultaneous dials share one handshake, which is aborted if all of them are
-//!   dropped. The next dial replaces a connection that has failed. Its conns are
-//!   [`Cut`](rumormill_transport_api::Error::Cut). A dial also opens a new connection if the peer has
-//!   acknowledged nothing for four round trips after a message, and at least for half a second. The conns
-//!   of the old one go on.
+//! - **Conns share a connection** if they are dialled from the same socket to the same address, and
+//!   expect the same identity ([`Target::expect`]). The first dial does a handshake, which takes
+//!   one round trip, or two if the listener is busy. Later dials need no round trip, except that
+//!   the 112th may have to wait until the listener allows more streams, about 10 ms after the
+//!   handshake. A connection that was dialled without an expectation is never used for a dial with
+//!   one, and an accepted connection is never used for dials. Simultaneous dials share one
+//!   handshake, which is aborted if all of them are dropped. If a connection fails, the next dial
+//!   opens a new one, and the conns of the failed one return
+//!   [`Cut`](rumormill_transport_api::Error::Cut). A dial also opens a new connection if the peer
+//!   has acknowledged nothing for four round trips after a message, and at least for half a second.
+//!   The conns of the old connection stay open.
 //! - **The dialer sends first**: the listener does not see a conn before its first message.
 //! - **Sockets**: a listener has one. [`Target::from`] names a listener to dial from. All other
-//!   dials of an instance share one socket per address family, which the first dial opens. A redial
-//!   opens another one only if its address has used all that are open within the last three minutes.
-//! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)), and
-//!   the reader returns `Cut` if the writer was dropped without `close`. `close` waits until the
-//!   peer's QUIC stack has acknowledged everything, whatever the peer's program does. A dialled
-//!   connection is closed when the last half of its conns is dropped.
-//! - **Dropping a listener** cuts off dialers that have not been accepted. Accepted conns go on,
-//!   and keep its address in use. Further conns on their connections are cut at once. After the
-//!   last half is dropped, the address becomes free after three times the probe timeout of QUIC,
-//!   about a tenth of a second. During this time the close is repeated to a peer that has missed
-//!   it.
-//! - **Migration**: if the address of a peer changes, its conns go on.
+//!   dials of an instance share one socket per address family, which the first dial opens. A
+//!   redial, which needs a new source port, opens another socket only if every open socket has been
+//!   used for that address within the last three minutes.
+//! - **Closing**: each direction closes independently
+//!   ([`End::Half`](rumormill_transport_api::End)), and the reader returns `Cut` if the writer was
+//!   dropped without `close`. `close` waits until the peer's QUIC stack has acknowledged
+//!   everything, whatever the peer's program does. A dialled connection is closed when the last
+//!   half of its conns is dropped.
+//! - **Dropping a listener** cuts off dialers that have not been accepted. Accepted conns stay
+//!   open, and keep the listener's address in use. New conns on the same connections are cut at
+//!   once. After the last half is dropped, the address becomes free after three times the probe
+//!   timeout of QUIC, about a tenth of a second. During this time the close is repeated to a peer
+//!   that has missed it.
+//! - **Migration**: if the address of a peer changes, its conns stay open.
 //!   [`Info::remote`](rumormill_transport_api::Info) keeps the old address.
 //! - **Listening** on `quic://[::]:port` accepts IPv6 only, whatever the system's default. Names
 //!   are dialled as with TCP, by Happy Eyeballs (RFC 8305).
@@ -38,12 +42,13 @@
 //!
 //! # Identity
 //!
-//! A peer proves its node's key or, with authorities, a name: see the crate `rumormill-identity`.
-//! If another peer answers at the dialled address, the dial fails with
+//! A peer proves its node's key, or a name if you configure certificate authorities. See the crate
+//! `rumormill-identity`. If another peer answers at the dialled address, the dial fails with
 //! [`Unproven`](rumormill_transport_api::Error::Unproven), and no conn is opened. A listener can
-//! refuse *us* only after `dial` has resolved, so the first `recv` or `send` may return
+//! refuse the dialer only after `dial` has returned, so the first `recv` or `send` may return
 //! [`Refused`](rumormill_transport_api::Error::Refused). Sessions are resumed, which saves some of
-//! the work when a peer is dialled again. The identity was proven when the session began.
+//! the work when a peer is dialled again. A resumed session keeps the identity that was proven in
+//! its first handshake.
 //!
 //! If a program dies and its listener starts again with the same key and address, all peers that had
 //! dialled it learn of it with the next packet that they send: their conns are cut, and they can dial
@@ -51,30 +56,34 @@
 //!
 //! # Early requests
 //!
-//! A dial to a peer that was met before can bring a request along, by
-//! [`dial_with_request`](rumormill_transport_api::Transport::dial_with_request). The reply then takes one
-//! round trip instead of two. This is off by default: the dialer sets [`Target::early`], and the listener
-//! has the option `early`, as in `quic://0.0.0.0:7000?early=1MiB`. The example `early` of this crate measures
-//! it.
+//! A dial to a peer that you have connected to before can carry a request as 0-RTT data, with
+//! [`dial_with_request`](rumormill_transport_api::Transport::dial_with_request). The reply then
+//! takes one round trip instead of two. This is off by default: the dialer sets [`Target::early`],
+//! and the listener has the option `early`, as in `quic://0.0.0.0:7000?early=1MiB`. The example
+//! `early` of this crate measures it.
 //!
 //! - **Nothing else is early.** Only an [`Idempotent`] request can be sent before the handshake is done,
 //!   since the conn is returned after it.
 //! - **The receiver knows**: [`Info::early`](rumormill_transport_api::Info::early) of the accepted conn is set,
 //!   and its `proof` is `None`, as long as the conn lasts. An attacker may have recorded the packets.
-//! - **A session brings one request.** The listener keeps its sessions in memory and uses each once, so
-//!   recorded packets have no effect. If it does not know the session, because it was restarted or is one of
-//!   several behind an address, the dialer sends the same bytes again after the handshake.
-//! - **Limits**: the option `early` has the bytes that all pending handshakes may bring together. Each counts as
-//!   16 KiB, the maximum, and half of them may come from one source. A further request waits for its handshake,
-//!   and is counted in [`EarlyCounters`]. Dialers of such a listener may send no more than 16 KiB in all
-//!   before they learn of `peer_window`, a round trip after the handshake.
-//! - **With authorities no request is early**, since each handshake has to check the certificates.
+//! - **Each session ticket carries at most one request.** The listener keeps its sessions in memory
+//!   and uses each once, so recorded packets have no effect. If it does not know the session,
+//!   because it was restarted or is one of several behind an address, the dialer sends the same
+//!   bytes again after the handshake.
+//! - **Limits**: the option `early` limits the total size of the early requests of all pending
+//!   handshakes. Each request counts as 16 KiB, which is its maximum size, and one source may use
+//!   half of the total. A request beyond the limit waits for its handshake, and is counted in
+//!   [`EarlyCounters`]. Dialers of such a listener may send no more than 16 KiB in all before they
+//!   learn of `peer_window`, a round trip after the handshake.
+//! - **With certificate authorities, no request is early**, since each handshake has to check the
+//!   certificates.
 //!
 //! # Network errors
 //!
-//! If the system does not send packets, for example because the network is unreachable, a warning says
-//! to which address and why: once, and then summed up ever more rarely. The packets count as lost. If
-//! the network returns before the idle timeout, the conns go on.
+//! If the system does not send packets, for example because the network is unreachable, the
+//! transport logs a warning with the address and the reason. Later failures are logged as
+//! summaries, at growing intervals. The packets count as lost. If the network returns before the
+//! idle timeout, the conns stay open.
 //!
 //! # Limits
 //!
@@ -97,14 +106,14 @@
 //! # Memory
 //!
 //! A peer without conns takes about 75 KiB at the side that accepted it, most of it for `conns`,
-//! and less at the other side. Beyond that it can make this side hold at most `peer_window` bytes
-//! that no reader has taken (64 MiB), which all conns of the connection share, `send_window` bytes
-//! that it does not acknowledge (8 MiB), and the buffers of the framing for each conn. A conn whose
-//! reader has stopped takes up to `conn_window` (3.5 MiB) of `peer_window`, so 19 of them block the
-//! others of the same connection. Conns that are read need little of this. All peers together are
-//! bounded by `connections` times these values. A program that serves untrusted peers should lower
-//! `peer_window`, `connections`, or both. A socket has a buffer of 3 MiB, of which the system only
-//! provides what is used.
+//! and less at the other side. Beyond that, a peer can make this side hold at most `peer_window`
+//! bytes that no reader has taken (64 MiB), which all conns of the connection share, `send_window`
+//! bytes that it does not acknowledge (8 MiB), and the buffers of the framing for each conn. A conn
+//! whose reader has stopped takes up to `conn_window` (3.5 MiB) of `peer_window`, so 19 of them
+//! block the others of the same connection. Conns that are read need little of this. All peers
+//! together are bounded by `connections` times these values. A program that serves untrusted peers
+//! should lower `peer_window`, `connections`, or both. Each socket has a buffer of 3 MiB, but the
+//! OS allocates only the part that is used.
 //!
 //! # Implementation
 //!
@@ -112,8 +121,9 @@
 //! in which the transport is used, and they end with that runtime. A conn does not work in another
 //! runtime.
 //!
-//! A short write that follows a read on its connection is encrypted and sent by the task that writes,
-//! so requests and replies pass fewer tasks. Other writes only queue their bytes, and share packets.
+//! A short write that follows a read on its connection is encrypted and sent by the task that
+//! writes, so requests and replies pass through fewer tasks. Other writes only queue their bytes,
+//! and share packets.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;

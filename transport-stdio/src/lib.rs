@@ -7,26 +7,28 @@
 //! then the payload.
 //!
 //! # Dialling
-//! - The address has an absolute path, or a name that is looked up in `PATH`. There is no shell: the
-//!   [settings](Settings) have the arguments, further variables of the environment, and the directory.
-//!   In an address, that is `stdio://ssh?args=host%20my-server%20--fast`.
-//!   The program inherits the environment, except for the secret of a cluster, an invitation and a ticket.
-//! - The program writes its messages for people to standard error, which it inherits.
-//! - The connection ends when both of its halves are dropped. The program reads the end of its input then,
-//!   and should end, too. After [`Settings::grace`] it is killed. In both cases this process waits for
-//!   it, so no zombie is left, and a runtime that shuts down waits for it, too. After a shutdown with a
-//!   timeout, call [`wait_for_programs`].
-//! - If this process is killed, a program that reads its input notices that at once. Others go on: no
-//!   portable way ends them.
+//! - The address has an absolute path, or a name that is looked up in `PATH`. There is no shell:
+//!   the [settings](Settings) give the arguments, additional environment variables, and the working
+//!   directory. You can also set them in the address, as in
+//!   `stdio://ssh?args=host%20my-server%20--fast`. The program inherits the environment, except for
+//!   the secret of a cluster, an invitation and a ticket.
+//! - The program inherits standard error, and should write its logs there.
+//! - The connection ends when both of its halves are dropped. The program then reads end-of-file,
+//!   and should exit. If it is still running after [`Settings::grace`], it is killed. In both cases
+//!   this process waits for it, so no zombie is left, and a runtime that shuts down waits for it,
+//!   too. After a shutdown with a timeout, call [`wait_for_programs`].
+//! - If this process is killed, a program that reads its input notices that at once. A program that
+//!   does not read keeps running, because there is no portable way to stop it.
 //! - If the program fails, the reader returns a [`Cut`](rumormill_transport_api::Error::Cut) with its
 //!   exit status.
-//! - **An address from another program starts nothing.** Transports are asked about addresses that
-//!   other nodes advertise, or that arrive by an API, as
-//!   [`DialReceived`](rumormill_transport_api::AddrUse::DialReceived), and this one refuses all.
+//! - **An address that comes from outside never starts a program.** Addresses that other nodes
+//!   advertise, or that arrive through an API, are checked as
+//!   [`DialReceived`](rumormill_transport_api::AddrUse::DialReceived), and this transport refuses
+//!   all of them.
 //!
 //! # Listening
-//! - The listener returns a single connection, and is [`Finished`](rumormill_transport_api::Error::Finished)
-//!   then. A process can listen once.
+//! - The listener accepts a single connection, and then returns
+//!   [`Finished`](rumormill_transport_api::Error::Finished). A process can listen once.
 //! - On Unix, the listener takes standard input and output away from the rest of the process: what other
 //!   code prints goes to standard error, and does not get between the messages. Elsewhere, a program
 //!   must not print anything to standard output.
@@ -35,11 +37,12 @@
 //! If one side writes text instead of messages, the reader's error quotes it.
 //!
 //! # Closing
-//! Each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). A dropped writer looks
-//! like a closed one. On Windows the program reads the end of its input, but this side reads that of the
-//! program's output only when the program ends.
+//! Each direction closes independently ([`End::Half`](rumormill_transport_api::End)). A dropped
+//! writer looks like a closed one. On Windows, the program sees when the dialer closes its writer,
+//! but the dialer sees the end of the program's output only when the program exits.
 //!
-//! The operating system does not tell who is at the other end, so no identity can be expected.
+//! The operating system does not identify the process at the other end, so a dial cannot expect an
+//! identity.
 
 mod dial;
 mod listen;

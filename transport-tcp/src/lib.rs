@@ -12,9 +12,10 @@
 //!   is free again as soon as the listener is dropped.
 //! - **Event loops**: with the option `loops`, a listener has threads of its own, and each connection stays
 //!   in one of them, together with the task that serves it.
-//! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). TCP
-//!   cannot tell a dropped writer from a closed one. Both are read as the end, unless the drop
-//!   leaves half a message behind. If a reader is dropped with unread input, the kernel resets the
+//! - **Closing**: each direction closes independently
+//!   ([`End::Half`](rumormill_transport_api::End)). TCP cannot tell a dropped writer from a closed
+//!   one. The peer sees a normal end of the stream in both cases, unless the writer was dropped in
+//!   the middle of a message. If a reader is dropped with unread input, the kernel resets the
 //!   connection when the writer is dropped too.
 //!
 //! The feature `tls` adds the scheme `tls`, which encrypts and authenticates: see the module `tls`.

@@ -2,61 +2,64 @@
 //!
 //! Each message is one datagram and nothing is added to it: there is no header, handshake,
 //! acknowledgement, retransmission, encryption or authentication. Messages may be lost, duplicated
-//! and reordered, and a peer that has left is only silent. Stronger guarantees have to be built on
-//! top.
+//! and reordered, and you get no notice when a peer goes away. Stronger guarantees have to be built
+//! on top.
 //!
 //! - **Connections are virtual**: a socket has a table of the peers that it talks to, and a connection is an
 //!   entry in it, found by the peer's address and port. A dial adds an entry and sends nothing. At
 //!   a listener, the first datagram of a new peer adds one, so the dialer must send first.
 //! - **Sockets**: a listener has one. [`Target::from`] names a listener to dial from, whose port
 //!   the peer then sees. All other dials of an instance share one socket per address family, which
-//!   the first dial opens. A socket is closed, and its address is free, at the moment when its last
-//!   user is dropped. Its users are its listener and its connections. The socket for dials is also used
-//!   by its [`Udp`].
-//! - **One connection per socket and peer**: if the socket has a connection with the peer, whichever side
-//!   opened it, a dial is [`Busy`](rumormill_transport_api::Error::Busy) until both halves of that
-//!   connection are dropped or the connection is cut. The peer cannot tell a new connection from the earlier one, so
-//!   the peer's own connection goes on.
-//! - **Names** are resolved at each dial. The connection uses the first address with a route. If the network
-//!   reports that the port is closed there, before the peer has sent anything, the connection goes on with
-//!   the next address, where its first messages are sent again: `udp://localhost:7946` reaches a
-//!   listener on `127.0.0.1` although the name also leads to `::1`. Only Linux reports this. A connection
-//!   stays with an address that is silent. Multicast and broadcast addresses cannot be dialled, because the
-//!   replies would come from other addresses.
+//!   the first dial opens. A socket is closed, and its address becomes free, as soon as its
+//!   listener and all its connections are dropped. A socket for dials also stays open as long as
+//!   its [`Udp`] exists.
+//! - **One connection per socket and peer**: if the socket has a connection with the peer,
+//!   whichever side opened it, a dial is [`Busy`](rumormill_transport_api::Error::Busy) until both
+//!   halves of that connection are dropped or the connection is cut. The peer cannot tell a new
+//!   connection from the earlier one, so the connection on the peer's side stays open.
+//! - **Names** are resolved at each dial. The connection uses the first address with a route. If
+//!   the network reports that the port is closed there, before the peer has sent anything, the
+//!   connection switches to the next address, and sends its first messages again:
+//!   `udp://localhost:7946` reaches a listener on `127.0.0.1` although the name also leads to
+//!   `::1`. Only Linux reports this. A connection does not switch away from an address that merely
+//!   does not reply. Multicast and broadcast addresses cannot be dialled, because the replies would
+//!   come from other addresses.
 //! - **Listening** on `udp://[::]:port` accepts IPv6 only, whatever the system's default, so that
 //!   another listener can use `udp://0.0.0.0:port`, and each peer has only one address. A listener
-//!   on all interfaces replies from the address that the peer's first message was sent to, which is
-//!   also the connection's `Info::local`, if an interface has this address. Otherwise, for example after
-//!   a broadcast, the system chooses the address. A dial to such a listener's address goes to the
-//!   loopback. A peer that sends to several addresses of the machine has a connection for each.
-//! - **Dropping a listener** while its connections live leaves them its socket, so its address stays in
-//!   use until the last of them is dropped. Datagrams of new peers are rejected.
+//!   on all interfaces replies from the address that the peer's first message was sent to, and
+//!   reports that address as the connection's `Info::local`. If no interface has that address, for
+//!   example after a broadcast, the OS chooses the source address. A dial to such a listener's
+//!   address goes to the loopback. A peer that sends to several addresses of the machine has a
+//!   connection for each.
+//! - **Dropping a listener** does not close its connections. They keep using its socket, so its
+//!   address stays in use until the last of them is dropped. Datagrams of new peers are rejected.
 //!
 //! # Sizes
 //!
 //! A datagram holds a message of 0 to 65,507 bytes. This also holds for IPv6, whose protocol would
-//! allow 20 more. A message longer than [`Caps::packet`] may be fragmented, and is lost with any
-//! fragment. The first one that a connection sends is logged at `debug`. The limit depends on the path, so it
-//! is in the [`Caps`] of each connection. On the loopback and to peers on the same link, it comes from
-//! the MTU that the system reports. To all others, or if the system reports none, it is 1,200
-//! bytes, or less if the system says so. The transport's own value is only the largest that a connection
-//! can have. It is set when the connection is opened, and proves nothing about the path.
+//! allow 20 more. A message longer than [`Caps::packet`] may be fragmented, and is lost if any
+//! fragment is lost. The first such message on a connection is logged at `debug`. The limit depends
+//! on the path, so it is in the [`Caps`] of each connection. On the loopback and to peers on the
+//! same link, it comes from the MTU that the system reports. For all other peers, or if the system
+//! reports no MTU, it is 1,200 bytes, unless the system reports a lower limit. The value in the
+//! transport's own `Caps` is only an upper bound. A connection's value is set when it is opened,
+//! and does not guarantee that the path carries packets of that size.
 //!
-//! An endpoint therefore begins with 1,200 bytes, and probes the largest size that the system does not fragment:
-//! [`Writer::packet_range`](rumormill_transport_api::Writer::packet_range) has both. That needs Linux, and for
-//! IPv4 the default of `net.ipv4.ip_no_pmtu_disc`.
+//! An endpoint therefore begins with 1,200 bytes, and probes the largest size that the system does
+//! not fragment: [`Writer::packet_range`](rumormill_transport_api::Writer::packet_range) returns
+//! both sizes. Probing needs Linux, and for IPv4 the default of `net.ipv4.ip_no_pmtu_disc`.
 //!
 //! The option `packet` of the transport or of a listener sets the size for all peers, up to the MTU of the
 //! first link, and nothing is probed. Use it for a path that carries more than 1,200 bytes, but less than that link.
 //!
 //! # Batches
 //!
-//! Messages of one `send` that have the same length and fit into a packet, and a shorter one behind
-//! them, are given to the system in one call of up to 64, and it splits them into datagrams (GSO on
-//! Linux, through `quinn-udp`). They are received in the same way (GRO), several groups in a call.
-//! If the system refuses a group, its messages are sent again one by one. If the network card
-//! cannot split, the socket stops trying. The datagrams on the network are the same.
-//! [`Settings::offload`] turns this off.
+//! Within one `send`, up to 64 consecutive messages are passed to the OS in a single call if they
+//! have the same length and each fits into a packet. The last one may be shorter. The OS splits
+//! them into datagrams (GSO on Linux, through `quinn-udp`). They are received in the same way
+//! (GRO), several groups in a call. If the system refuses a group, its messages are sent again one
+//! by one. If the network card does not support this, the socket stops trying. The datagrams on the
+//! network are the same either way. [`Settings::offload`] turns this off.
 //!
 //! # Limits
 //!
@@ -84,12 +87,13 @@
 //! `messages_unsent`, and the connection goes on as if the datagram had been lost later. A warning names the error.
 //! Only a dial fails if the system has no route to the peer.
 //!
-//! Linux also reports ICMP errors. A closed port ends the connection: both halves are `Cut` with the
-//! reason [`ConnectionRefused`](std::io::ErrorKind::ConnectionRefused), the reader after everything
-//! that had arrived. It takes a message to learn that, and this message is lost. Dialling again
-//! costs nothing. All other ICMP errors, such as an unreachable host, are counted in
-//! `messages_unsent`, one for each, and end nothing. Other systems do not report them, and many
-//! networks do not send them: there, a peer that has left is silent.
+//! Linux also reports ICMP errors. A closed port ends the connection: both halves return `Cut` with
+//! the reason [`ConnectionRefused`](std::io::ErrorKind::ConnectionRefused). The reader first
+//! returns all messages that had arrived. The transport learns of a closed port only by sending a
+//! message, and that message is lost. Dialling again costs nothing. All other ICMP errors, such as
+//! an unreachable host, are counted in `messages_unsent`, and do not end the connection. Other
+//! systems do not report ICMP errors, and many networks do not send them. There, you get no notice
+//! when a peer goes away.
 //!
 //! ICMP errors are not authenticated. An attacker that knows the addresses and ports of both ends
 //! can forge one and so end a connection, as with a TCP reset. An attacker that can see the messages can

@@ -1,14 +1,14 @@
 //! Messages over Unix stream sockets: scheme `unix`, addresses `unix:///absolute/path`.
 //!
 //! Messages are framed as `rumormill-transport-api` defines it: the length in four big-endian
-//! bytes, then the payload. Nothing leaves the machine, so nothing is encrypted. The kernel tells
-//! each end the process at the other end
+//! bytes, then the payload. Nothing leaves the machine, so nothing is encrypted. The kernel
+//! identifies the process at the other end
 //! ([`PeerIdentity::Process`](rumormill_transport_api::PeerIdentity)).
 //!
 //! # The socket file
 //! - **Access**: processes that may write to the file may connect. [`Settings::mode`] sets its
-//!   permissions, whatever the umask, and defaults to 0660. The file never has more permissions
-//!   than these, and no process can connect before it has all of them.
+//!   permissions, whatever the umask, and defaults to 0660. The file never has wider permissions,
+//!   and no process can connect before the mode is fully applied.
 //! - **Directory**: a listener creates it with the mode 0755 if its parent exists.
 //!   It must belong to this process's user or to root. No other user may
 //!   be able to write to it, unless its sticky bit keeps users from replacing each other's files,
@@ -22,27 +22,28 @@
 //!   succeeds.
 //! - **A stale socket is replaced**: the file of a process that ended without removing it refuses
 //!   connections. Anything else at the path, such as a file, a directory or a symlink, is refused
-//!   and left unchanged. Outside of Linux, so is a stale socket of another program, which looks like
-//!   that of a busy listener there.
-//! - **Dropping the listener** removes the file and the lock if they are still its own. A signal
-//!   drops nothing by itself, and this library handles no signals: a program that should leave no
-//!   files behind waits for SIGTERM and SIGINT and drops its listener. The files that a `kill -9`
-//!   leaves are stale, and the next listener replaces them.
+//!   and left unchanged. On systems other than Linux, a stale socket of another program is refused
+//!   too, because it looks like the socket of a busy listener.
+//! - **Dropping the listener** removes the file and the lock if they are still its own. This
+//!   library does not handle signals. To leave no files behind, handle SIGTERM and SIGINT in your
+//!   program, and drop the listener at shutdown. The files that a `kill -9` leaves are stale, and
+//!   the next listener replaces them.
 //!
 //! # Dialling
-//! - The kernel connects, without the listener's program. If the backlog is full, a dial is
-//!   [`Busy`](rumormill_transport_api::Error::Busy) and can be repeated later. Outside of Linux it is
-//!   [`NoListener`](rumormill_transport_api::Error::NoListener), as without a listener.
+//! - The kernel completes a dial without waiting for the listener to accept it. If the backlog is
+//!   full, a dial is [`Busy`](rumormill_transport_api::Error::Busy) and can be repeated later.
+//!   Outside of Linux it is [`NoListener`](rumormill_transport_api::Error::NoListener), as without
+//!   a listener.
 //! - The first process that listens at the path gets the connections. To be sure of its user, expect a
 //!   [`Uid`](rumormill_transport_api::Expect::Uid). Names and keys cannot be proven here.
-//! - Dialers have no address: theirs is `unix://`, even if another program has bound its socket to
-//!   a name.
+//! - The address of a dialer is always `unix://`, without a path, even if another program has bound
+//!   its socket to a name.
 //!
 //! # Closing
-//! Each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). The kernel cannot
-//! tell a dropped writer from a closed one. Both are read as the end, unless the drop leaves half a
-//! message behind. If a connection is dropped with unread input, its peer reads everything that was sent,
-//! and then a cut.
+//! Each direction closes independently ([`End::Half`](rumormill_transport_api::End)). The kernel
+//! cannot tell a dropped writer from a closed one. The peer sees a normal end of the stream in both
+//! cases, unless the writer was dropped in the middle of a message. If a connection is dropped with
+//! unread input, its peer reads everything that was sent, and then gets the error `Cut`.
 //!
 //! The fields of [`Settings`] document all settings and their defaults. The same names are options
 //! in addresses and configuration. On systems without Unix sockets this crate is empty.

@@ -1,59 +1,66 @@
 //! Messages over WebTransport (HTTP/3): scheme `wt`, addresses `wt://host:port/path`.
 //!
-//! Web pages can connect, as they do over `ws`, but by QUIC: a lost packet delays only the conn that it
-//! belongs to, and messages can be datagrams. Between nodes, `quic` is the better choice, since both of
-//! its sides prove who they are, and conns share a connection. Here only the listener shows a
-//! certificate, and no conn has an [identity](rumormill_transport_api::Info::proof).
+//! Web pages can connect, as they can over `ws`. WebTransport runs on QUIC, so a lost packet delays
+//! only the connection that it belongs to, and messages can be datagrams. Between nodes, `quic` is
+//! the better choice, since it authenticates both sides, and shares one QUIC connection among many
+//! dials. Over `wt`, only the listener presents a certificate, and a connection has no
+//! [identity](rumormill_transport_api::Info::proof), unless you use mutual TLS.
 //!
-//! - **A conn is a session of its own** on a QUIC connection of its own, with one stream in both
-//!   directions. Messages are framed on it as `rumormill-transport-api` defines it: the length in four
-//!   big-endian bytes, then the payload. A dialer cannot open further streams.
+//! - **Each connection is one WebTransport session** on its own QUIC connection, with one
+//!   bidirectional stream. Messages are framed on it as `rumormill-transport-api` defines it: the
+//!   length in four big-endian bytes, then the payload. A dialer cannot open further streams.
 //! - **`datagrams=true`** on both sides makes each message a datagram, which arrives whole or not at
 //!   all, with at most 1,149 bytes. The session has no stream then. An empty message to a web page is
 //!   dropped, since Chromium delivers no datagram after an empty one.
-//! - **Pages of other sites are refused**, as over `ws`: see [`Origins`]. Programs that are no browsers
-//!   send no origin and are accepted.
+//! - **Pages of other sites are refused**, as over `ws`: see [`Origins`]. Clients other than
+//!   browsers send no origin, and are accepted.
 //! - **Other requests get an answer** with a status: 403 for a page that may not connect, 404 for
-//!   another path, 409 for a stream where there are datagrams and the other way round, 501 for requests
+//!   another path, 409 if the two sides disagree about the option `datagrams`, 501 for requests
 //!   that are not for WebTransport.
-//! - **Closing**: each direction of a stream ends by itself. With datagrams, the session ends as a
-//!   whole.
+//! - **Closing**: each direction of a stream closes independently. With datagrams, the session ends
+//!   as a whole.
 //!
 //! # Certificates
 //!
-//! A listener makes its own, and its [address](rumormill_transport_api::Listener::addr) has their
-//! hashes in the option `cert_hash`. Browsers accept such a certificate for at most 14 days, so the
-//! listener replaces it every 11 days. The address has the hash of the next one, too, and is valid for
-//! 11 to 22 days, until the program ends. A page therefore asks for the current address when it
-//! connects. A clock that was set is noticed at the next handshake.
+//! By default, a listener generates self-signed certificates, and its
+//! [address](rumormill_transport_api::Listener::addr) contains their hashes in the option
+//! `cert_hash`. Browsers accept such a certificate for at most 14 days, so the listener replaces it
+//! every 11 days. The address also contains the hash of the next certificate, so it stays valid for
+//! 11 to 22 days, or until the program exits. Your page should therefore fetch the current address
+//! each time it connects. If the system clock is changed, the listener notices at the next
+//! handshake.
 //!
 //! An address without the hash can be dialled, too, but not by browsers. Such a dial accepts any
-//! certificate, so an attacker on the path can read the messages, and the conn does not count as
-//! [secure](rumormill_transport_api::Caps::secure). Nodes encrypt by themselves, and dial each other so.
-//! A pool and a broker's client do that only on the loopback.
+//! certificate, so an attacker on the path can read the messages, and the connection does not count
+//! as [secure](rumormill_transport_api::Caps::secure). Nodes dial each other without the hash,
+//! because they add their own encryption. A pool and a broker's client dial without verification
+//! only on the loopback.
 //!
 //! If the transport has the key of a node, that key vouches for these certificates. So a dial without the hash
 //! can [expect](rumormill_transport_api::Expect::Node) the node, which remains valid after a restart.
 //!
-//! With the options `cert` and `key`, a listener shows the certificate of an authority. It is read again
-//! when its files have changed. Its address needs no hash and remains valid. Other programs than browsers
-//! dial it with the option `ca`, which names a file or `system`. An address without a port, such as
-//! `wt://example.com/events`, is verified by the authorities of the system. So is a dial without these options
-//! that expects the [name](rumormill_transport_api::Expect::Name) of its host.
+//! With the options `cert` and `key`, a listener presents a certificate from a certificate
+//! authority, and reloads it when the files change. The listener's address then needs no hash, and
+//! does not expire. Clients other than browsers dial it with the option `ca`, which names a file or
+//! `system`. An address without a port, such as `wt://example.com/events`, is verified by the
+//! authorities of the system. So is a dial without these options that expects the
+//! [name](rumormill_transport_api::Expect::Name) of its host.
 //!
-//! With the mutual TLS of a node (`tls.cert`), both sides show its certificate instead, and the conn has the name
-//! of the peer as its identity.
+//! With the mutual TLS of a node (`tls.cert`), each side presents its node's certificate instead,
+//! and the identity of the connection is the peer's name.
 //!
 //! # Limits
 //!
-//! Handshakes run concurrently, within limits on their number and their time, and half of the places
-//! are kept for other hosts ([`Handshakes`](rumormill_transport_api::Handshakes)). With more than 64,
-//! dialers first validate their address. Headers of HTTP have at most 16 KiB. A peer can make this side
-//! hold at most 2 MiB that no reader has taken, 4 MiB that it does not acknowledge, 1 MiB of datagrams in
-//! each direction, and the buffers of the framing. The number of conns is limited by the caller.
+//! Handshakes run concurrently, within limits on their number and their time, and one host can use
+//! at most half of the slots ([`Handshakes`](rumormill_transport_api::Handshakes)). While more than
+//! 64 handshakes are pending, dialers must first validate their address. Headers of HTTP have at
+//! most 16 KiB. A peer can make this side hold at most 2 MiB that no reader has taken, 4 MiB that
+//! it does not acknowledge, 1 MiB of datagrams in each direction, and the buffers of the framing.
+//! The number of connections is limited by the caller.
 //!
-//! Dials share one socket per address family. A redial opens another one only if its address has used all
-//! that are open within the last three minutes.
+//! Dials share one socket per address family. A redial, which needs a new source port, opens
+//! another socket only if every open socket has been used for that address within the last three
+//! minutes.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod dial;

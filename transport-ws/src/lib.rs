@@ -8,19 +8,20 @@
 //!   same path, which is `/` by default. The default port is 80.
 //! - **Dialers use the proxy in `HTTPS_PROXY`**, but not for the hosts in `NO_PROXY` and not for this
 //!   machine: see [`HttpProxy`].
-//! - **Pages of other sites are refused.** A browser lets any page connect to any address, also to
+//! - **Pages of other sites are refused.** A browser lets any page connect to any address, even to
 //!   `localhost`. A listener accepts pages of its own host and port, and those in the option
-//!   `origins`. Programs that are no browsers send no origin and are accepted.
+//!   `origins`. Clients other than browsers send no origin, and are accepted.
 //! - **Other requests get an answer** with a status: 426 for a request without an upgrade, 404 for
 //!   another path, 403 for a page that may not connect. A health check at `/health` or `/healthz` gets
 //!   200.
-//! - **The subprotocol is `rumormill`.** Clients may offer none, but no other.
-//! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)): the peer's writer
-//!   returns `Closed` as soon as its reader has seen the end. The reader returns
-//!   [`Cut`](rumormill_transport_api::Error) if the peer has left without a close frame, or
-//!   with the code of an error.
-//! - **Pings are answered while `recv` is pending.** Meanwhile this side sends one after each 4 s
-//!   in which nothing has arrived, so that proxies keep an idle connection.
+//! - **The subprotocol is `rumormill`.** A client may also offer no subprotocol, but is refused if
+//!   it offers only others.
+//! - **Closing** ends both directions ([`End::Whole`](rumormill_transport_api::End)): the peer's
+//!   writer returns `Closed` as soon as its reader has seen the end. The reader returns
+//!   [`Cut`](rumormill_transport_api::Error) if the peer has left without a close frame, or has
+//!   closed with an error code.
+//! - **Pings are answered while `recv` is pending.** During that time, this side also sends a ping
+//!   after every 4 s of silence, so that proxies keep an idle connection open.
 //! - **Behind a proxy**, all dialers have the address of the proxy, and share the limits that apply to
 //!   an address, unless the proxy sends the [PROXY protocol](ProxyProtocol). The header `X-Forwarded-For` is not used, because any dialer can send it.
 //!

@@ -1,7 +1,8 @@
-//! Runs the program of a user: without a shell, without secrets, and within limits.
+//! Runs a user's program as a child process, without a shell, without inherited secrets, and within
+//! limits.
 //!
-//! On Unix it gets a process group of its own, which ends with the program. So a script leaves nothing behind,
-//! except for processes that have left that group.
+//! On Unix, the program gets its own process group, which is killed when the program exits. So a
+//! script leaves nothing behind, except for processes that have left that group.
 
 mod environment;
 #[cfg(unix)]

@@ -1,12 +1,14 @@
-//! Windows named pipes that only their owner can use, for tokio. The transport `pipe` and the administration of a
-//! node use it.
+//! Windows named pipes that only their owner can use, for tokio. The transport `pipe` and a node's
+//! admin API use this crate.
 //!
-//! - **Permissions:** only processes of the listener's user can connect, from the creation of the pipe on. Other
-//!   machines are refused. A process with elevated rights creates pipes for all administrators.
+//! - **Permissions:** only processes of the listener's user can connect, from the creation of the
+//!   pipe on. Other machines are refused. A pipe that an elevated process creates is open to all
+//!   administrators.
 //! - **A name in use is never shared:** a second listener gets [`Error::InUse`]. A name stays in use as long as the
 //!   listener or one of its streams is open at either end.
-//! - **Clients find the name as long as the listener lives.** Those that connect faster than they are accepted wait.
-//! - **What was written arrives,** also if the writer's process ends after `shutdown`.
+//! - **The name exists as long as the listener does.** If clients connect faster than the listener
+//!   accepts them, they wait.
+//! - **What was written arrives,** even if the writer's process ends after `shutdown`.
 //!
 //! A name can be checked on every system ([`PipeName`]). The rest exists on Windows only.
 

@@ -1,15 +1,15 @@
-//! The file of a listening Unix socket. It has its permissions from its creation on, replaces only
-//! a stale socket, and is removed with its listener. The transport `unix` and the administration of
-//! a node use it.
+//! The file of a listening Unix socket. The file is created with the right permissions, replaces
+//! only a stale socket, and is removed when its listener is dropped. The transport `unix` and a
+//! node's admin API use this crate.
 //!
-//! - **Permissions:** users that the mode lets write to the file may connect, whatever the umask.
-//!   The file never has more permissions than that, and no client can connect before it has all of
-//!   them.
+//! - **Permissions:** a user may connect if the file's mode gives that user write access. The umask
+//!   has no effect. The file never has wider permissions than the mode, and no client can connect
+//!   before the mode is fully applied.
 //! - **A live socket is never replaced.** The file `path.lock` beside it is locked (flock(2)) as
-//!   long as the listener lives. Of several that start at once, one wins.
-//! - **A stale socket is replaced.** Any other file at the path is an error, and stays as it is.
-//!   Outside of Linux this includes a stale socket of another program: these systems do not tell it
-//!   from that of a busy listener. The older `path.lock` beside it shows that it was one of ours.
+//!   long as the listener lives. If several listeners start at once, one of them succeeds.
+//! - **A stale socket is replaced.** Any other file at the path is an error, and stays as it is. On
+//!   systems other than Linux, a stale socket looks like the socket of a busy listener. There, it
+//!   is replaced only if an existing `path.lock` shows that this crate created it.
 //! - **The directory** must be one in which no other user can replace the socket.
 //!
 //! On systems without Unix sockets this crate is empty.

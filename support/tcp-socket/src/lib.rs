@@ -3,7 +3,8 @@
 //! - [`dial`] resolves a name at each dial and tries its addresses as Happy Eyeballs does (RFC
 //!   8305).
 //! - [`ListeningSocket`] binds an address and accepts streams. At `[::]` it accepts IPv6 only.
-//! - [`ProxyProtocol`] lists the load balancers from which a listener learns the real client.
+//! - [`ProxyProtocol`] lists the load balancers that may report a client's real address to a
+//!   listener.
 //! - [`Settings`] are the options of both.
 //! - With the feature `tls`, the module `tls` has the halves of a TLS stream.
 #![cfg_attr(docsrs, feature(doc_cfg))]

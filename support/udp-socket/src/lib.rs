@@ -2,7 +2,8 @@
 //!
 //! - [`Sockets`] dials and listens. A socket has a bounded table of the peers that it talks to, and a
 //!   connection is an entry in it. The docs of `rumormill-transport-udp` describe it.
-//! - A [`Gate`] can decide which peers get an entry at a listener, before anything is kept for them.
+//! - A [`Gate`] can decide which peers a listener accepts, before the listener stores any state for
+//!   them.
 //! - [`Settings`] are the options of both.
 
 mod sockets;

@@ -1,5 +1,5 @@
-//! What listeners for web pages share, whatever the transport: which pages may connect, the path in
-//! the URL, and the certificate that browsers accept.
+//! Code that all listeners for browsers share: checking the origin of a page, matching the URL
+//! path, and providing a certificate that browsers accept.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[doc(hidden)]
