@@ -21,6 +21,7 @@ from itertools import dropwhile, groupby
 from pathlib import Path
 
 from report import EXIT_FAULT
+from report import table as format_table
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/reference/performance.md"
@@ -171,10 +172,55 @@ def name_processors(page: str, former: str) -> str:
     return HEADING.sub(heading, page)
 
 
+def cell(page: str, head: str, row: str, column: str) -> str:
+    """Returns a cell of the table whose first column is named `head`, in the first row that begins with `row`."""
+    for table in tables_of(page):
+        names, *rows = (line[2:-2].split(" | ") for line in table.splitlines())
+        for cells in rows:
+            if names[0] == head and " | ".join([*cells, ""]).startswith(f"{row} | "):
+                return cells[names.index(column)]
+    raise LookupError(f"{PAGE.name} has no row '{row}' in the table '{head}'")
+
+
+def summary_of(page: str) -> str:
+    """Returns the table of the README. It repeats figures of the page, so that no quantity has two."""
+    peers = re.search(r"^\| peers \| (.*) \|$", page, re.MULTILINE)
+    versions = dict(peer.split(" ", 1) for peer in peers[1].split(", ")) if peers else {}
+    serf, tarpc, nats = (f"{name} {versions[name]}" for name in ["serf", "tarpc", "nats-server"])
+
+    def dropped(head: str) -> list[str]:
+        return [cell(page, head, f"{system} | 10", "mean, s") for system in ["tcp and udp", "serf"]]
+
+    def median(row: str) -> list[str]:
+        return [cell(page, "figure", row, column).split(" (")[0].split(": ")[-1] for column in ["rumormill", "peer"]]
+
+    def beside(head: str, row: str, peer: str) -> list[str]:
+        return [cell(page, head, row, column).replace(" ", ",") for column in ["rumormill", peer]]
+
+    killed = dropped("`kill -9`, until all have dropped it")
+    silent = dropped("a silent host, until all have dropped it")
+    broadcast = median("seconds for a broadcast among 100 nodes, p99")
+    memory = median("resident MB of an idle node")
+    calls = beside("calls/s over tcp", "1 caller, 64 B", "tarpc with TLS")
+    latency = "all of 32 nodes publish, 200 a second | median latency, ms"
+    topic = beside("a process for each node", latency, "nats-server")
+    rows = [
+        ("time until 10 nodes drop a killed process", killed, " s", serf),
+        ("time until 10 nodes drop a silent host", silent, " s", serf),
+        ("time for a broadcast to reach 100 nodes, p99", broadcast, " s", serf),
+        ("resident memory of an idle node", memory, " MB", serf),
+        ("calls per second from one caller, 64 B each", calls, "", f"{tarpc} with TLS"),
+        ("median latency of a topic, 200 messages/s among 32 nodes", topic, " ms", f"{nats}, unencrypted"),
+    ]
+    cells = ([name, ours + unit, theirs + unit, peer] for name, (ours, theirs), unit, peer in rows)
+    return format_table(["summary", "rumormill", "peer", "measured against"], cells)
+
+
 def write_summary() -> None:
-    table = next(table for table in tables_of(PAGE.read_text()) if table.startswith(SUMMARY_HEAD))
-    paragraphs = README.read_text().split("\n\n")
-    README.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
+    table = summary_of(PAGE.read_text())
+    for path in [PAGE, README]:
+        paragraphs = path.read_text().split("\n\n")
+        path.write_text("\n\n".join(table if text.startswith(SUMMARY_HEAD) else text for text in paragraphs))
 
 
 def print_outdated() -> None:

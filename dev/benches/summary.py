@@ -1,4 +1,4 @@
-"""Prints the table of the README: rumormill beside its peers, with the median and the range of several runs.
+"""Prints the main figures of rumormill beside those of its peers, with the median and the range of several runs.
 
 It takes about 15 minutes on two idle cores, and needs Linux, iproute2, util-linux, nftables, serf and nats-server. All
 traffic stays in its own network namespaces. It reports each figure on standard error as soon as it has it.
@@ -194,7 +194,7 @@ class Summary:
         for row, systems in self.figures.items():
             peers = [f"{name}: {self.cell(figures)}" for name, figures in systems.items() if name != OURS]
             rows.append([row, self.cell(systems.get(OURS, [])), "; ".join(peers)])
-        return table(["summary", OURS, "peer"], rows)
+        return table(["figure", OURS, "peer"], rows)
 
     def cell(self, figures: list[float]) -> str:
         if len(figures) < self.runs:

@@ -1,22 +1,22 @@
-//! A gossip networking framework: transports that are chosen by name at run time, a shared connection pool with
-//! retries and signing above them, and clusters of nodes without a central server.
+//! A gossip networking framework that turns the instances of a service into a cluster, without etcd, Redis or a
+//! broker. The instances find each other, detect failures, call each other, and share the work.
 //!
-//! A program can stop at any of these layers:
+//! rumormill has five layers, and you compile only those that you use:
 //!
 //! | layer | provides | begin at |
 //! |---|---|---|
-//! | [transports](#transports) | plug-ins for TCP, TLS, QUIC, UDP and more, which register themselves through `inventory` | [`registry()`], [`transport`] |
-//! | [an endpoint](#your-own-gossip) | pooled connections, retries with jitter, encryption, and messages signed with Ed25519 | [`endpoint`] |
-//! | [a node](#nodes) | membership by gossip, calls, views and topics | [`Node`] |
-//! | [a broker](#the-broker), which is optional | topics and queues for clients that are no members | [`broker`] |
+//! | transports | plug-ins for TCP, TLS, QUIC, UDP and more, which [a registry finds by name](#transports) at run time | [`registry()`], [`transport`] |
+//! | endpoint | [encrypted messages between peers](#your-own-gossip), with a connection pool, retries with jitter, failover and Ed25519 signatures | [`endpoint`] |
+//! | gossip | membership and failure detection by SWIM with Lifeguard, and broadcasts | [`gossip`] |
+//! | node | [calls](#calls), streams, [views](#views), [shards](#shards), [topics](#topics), discovery and admission | [`Node`] |
+//! | broker | [topics and queues](#the-broker) for clients that are not members; it needs no gossip and no node | [`broker`] |
 //!
-//! [`Pool`] lends raw connections of any transport, for requests to servers that need not be nodes.
-//!
-//! The tutorial, `docs/guide/tutorial.md` in the repository, builds a service step by step.
+//! Most programs start with a [`Node`]. The tutorial, `docs/guide/tutorial.md` in the repository, builds a service
+//! step by step.
 //!
 //! # Nodes
 //!
-//! A [`Node`] is a member of a cluster. This program starts two, and one calls the other:
+//! A [`Node`] is a member of a cluster. This program starts two nodes, and one calls the other:
 //!
 //! ```
 //! # #[cfg(all(feature = "typed", feature = "tcp"))]
@@ -36,7 +36,7 @@
 //! # #[cfg(all(feature = "typed", feature = "tcp"))]
 //! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // Only nodes with the secret may join. A real cluster parses the one that `rumormill secret` prints.
+//!     // Only nodes with this secret can join.
 //!     let secret = Secret::generate();
 //!     let builder = || Node::builder("readme", secret.clone());
 //!     let greet = Protocol::calls((), async |(), _caller, Greet(name)| Ok(format!("hello, {name}")));
@@ -52,15 +52,15 @@
 //! # fn main() {}
 //! ```
 //!
-//! It needs the crates `tokio` (features `macros` and `rt`) and `serde` (feature `derive`), and the features
-//! `typed` and `tcp`, which are on by default. [`NodeBuilder`] has the further steps of a
-//! start, and [`Admission`] the ways to decide which nodes may join.
+//! You need the crates `tokio` (with `macros` and `rt`) and `serde` (with `derive`), and the features `typed` and
+//! `tcp`, which are on by default. In production, generate a secret once with `rumormill secret`, and load it on every
+//! node. [`NodeBuilder`] has all options of a node, and [`Admission`] the other ways to decide which nodes may join.
 //!
 //! # Calls
 //!
-//! A call asks one member for a reply. The type of its request names the protocol, and the handler is an async
-//! function that gets a clone of some state. A call runs at most once, and its error says whether it is safe to
-//! repeat it.
+//! A call sends a request to one member and returns its reply. You implement `Call` for the type of the request, and
+//! serve it with an async handler, which receives a clone of the state that you pass to it. A handler runs at most
+//! once for each call. If a call fails, its error tells you whether it is safe to retry.
 //!
 //! ```
 //! # #[cfg(feature = "typed")]
@@ -88,19 +88,19 @@
 //! match node.call(member, Price("apples".into())).timeout(Duration::from_secs(2)).await {
 //!     Ok(cents) => println!("apples cost {cents}"),
 //!     Err(error) if error.may_have_run() => println!("failed: {error}"),
-//!     Err(error) => println!("another member can be asked: {error}"),
+//!     Err(error) => println!("safe to retry on another member: {error}"),
 //! }
 //! # Ok(()) }
 //! ```
 //!
-//! `node.service("role=search".parse()?).call(request)` calls any healthy member that has a tag, with balancing and
-//! retries. The module [`protocol`] also has queries, which make one call to many members, and streams of typed items
-//! or of bytes.
+//! To call any healthy member that has a tag, with load balancing and retries, use
+//! `node.service("role=search".parse()?).call(request)`. The module [`protocol`] also has queries, which send one
+//! request to many members, and streams of typed items or of bytes.
 //!
 //! # Views
 //!
-//! A [`View`] has the live members at one moment. Each member publishes tags and keys about itself, and a selector
-//! chooses members by their tags.
+//! A [`View`] is a snapshot of the live members. Each member publishes tags and key-value pairs about itself, and you
+//! can select members by their tags.
 //!
 //! ```
 //! # #[cfg(feature = "node")]
@@ -122,14 +122,42 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Members agree on a view within seconds, but not on an order of events. The module [`state`] also assigns keys to
-//! owners, and has values that all members write. The module `shards` keeps a value for each key at its owner, and moves
-//! it when that member leaves.
+//! Members agree on a view within seconds, but not on an order of events. The module [`state`] also assigns your
+//! application's keys to owners, and has shared values, which all members can write.
+//!
+//! # Shards
+//!
+//! [`Shards`] keep a value for each key, such as a session or a counter, in the memory of one member. You call a key
+//! from any node, and the handler runs where the value is. Values move when members join or leave, and can be saved to
+//! your database so that they survive a crash.
+//!
+//! ```
+//! # #[cfg(feature = "typed")]
+//! # async fn example(node: rumormill::Node) -> Result<(), Box<dyn std::error::Error>> {
+//! use rumormill::{Call, Never, Placement};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Hit;
+//!
+//! impl Call for Hit {
+//!     const NAME: &str = "hit/1";
+//!     type Reply = u64;
+//!     type Error = Never;
+//! }
+//!
+//! let counters = node.shards(Placement::new("counters"), async |_page| Ok(0))?;
+//! counters.serve(async |count: &mut u64, Hit| {
+//!     *count += 1;
+//!     Ok(*count)
+//! })?;
+//! println!("{} hits", counters.call("/home", Hit).await?);
+//! # Ok(()) }
+//! ```
 //!
 //! # Topics
 //!
-//! A [`Topic`] carries messages to all members, in the order of their origin. It needs no broker and no declaration.
-//! A subscriber that misses messages gets a gap in their place.
+//! A [`Topic`] delivers messages to all members, in the order in which each publisher sent them. You need no broker,
+//! and do not have to declare the topic. A subscriber that misses messages gets a gap event instead.
 //!
 //! ```
 //! # #[cfg(feature = "node")]
@@ -151,9 +179,9 @@
 //!
 //! # Your own gossip
 //!
-//! An endpoint carries another gossip protocol, such as foca or chitchat, without the features `gossip` and `node`.
-//! It sends to addresses, shares connections, retries dials, and proves the sender of each message. A message that
-//! nodes pass on is signed by its origin.
+//! You can run another gossip protocol, such as foca, on an endpoint, without the features `gossip` and `node`. The
+//! endpoint sends to addresses, pools connections, retries dials, and encrypts and authenticates each message. If nodes
+//! forward a message, sign it with `sign_message`, so that each receiver can verify its origin.
 //!
 //! ```
 //! # #[cfg(feature = "endpoint")]
@@ -173,17 +201,19 @@
 //! # Ok(()) }
 //! ```
 //!
+//! For requests to servers that are not nodes, [`Pool`] lends you raw connections of any transport.
+//!
 //! # The broker
 //!
-//! Broker topics are for clients that are no members, such as browsers and programs that use NATS, and for queues,
-//! where each message goes to one consumer. The module [`broker`] has the broker and its client. A node can host a
-//! broker, and [`broker_server`] runs one by itself, as `rumormill broker` does.
+//! Use the broker for clients that are not members, such as browsers and NATS clients, and for work queues, where each
+//! message goes to one consumer. The module [`broker`] has the broker and its client. A node can host a broker, and
+//! [`broker_server`] runs a standalone one, as the command `rumormill broker` does.
 //!
 //! # Transports
 //!
-//! The scheme of an address selects a transport at run time, and a node may listen on several. By default, the
-//! messages of nodes are encrypted over all of them. The last column matters to brokers, and to programs that use a
-//! transport directly.
+//! The scheme of an address selects a transport at run time, and a node can listen on several transports at once. By
+//! default, nodes and endpoints encrypt their messages over all of them. The last column matters only if you run a
+//! broker or use a transport directly.
 //!
 //! | scheme and feature | carries messages over | encrypts by itself |
 //! |---|---|---|
@@ -200,28 +230,11 @@
 //! | `stdio` | standard input and output of a program, which a dial starts | stays between two processes |
 //! | `mem` | a simulated network, for tests | stays in the process |
 //!
-//! A program adds the transport of another crate by naming it: `use my_transport as _;`. [`registry()`] shows how
-//! to use transports without a node, and the module [`transport`] how to write one.
+//! To add the transport of another crate, link it with `use my_transport as _;`. It registers itself through
+//! `inventory`. [`registry()`] shows how to use transports without a node, and the module [`transport`] shows how to
+//! write one.
 //!
-//! # Features
-//!
-//! Each transport is a cargo feature, and so is each layer. All but `aws-lc-rs`, `compression`, `dtls` and
-//! `testing` are on by default, and a feature that is off is not compiled.
-//!
-//! | feature | adds |
-//! |---|---|
-//! | `endpoint` | the module [`endpoint`]: encrypted messages, the pool and retries; with `keys` |
-//! | `node` | [`Node`], with the layers below it: `gossip` (membership) and `endpoint` |
-//! | `typed`, `tower` | calls, topics and the module `shards`, with serde types; calls as a `tower::Service`, and services as a `Discover` |
-//! | `compression` | `Compression::Lz4`, for calls, items and topics |
-//! | `testing` | the module `testing`: a cluster in virtual time, for the tests of a program |
-//! | `discover-file`, `discover-exec`, `discover-srv`, `discover-kubernetes`, `discover-mdns` | a source of addresses to join: see [`discovery`] |
-//! | `broker`, `nats`, `nats-tls` | the broker; its listener for NATS clients; TLS for that |
-//! | `admin` | the admin API of nodes and brokers, and its client |
-//! | `keys`, `identity` | the module `identity`: keys of nodes; certificates, too |
-//! | `ring`, `aws-lc-rs` | the provider of rustls; a build with TLS, QUIC or certificates needs one, and uses ring if both are on |
-//! | `stream`, `serde` | `Stream` for messages, events and subscriptions; serde for [`NodeId`] and [`Addr`], which `typed` includes |
-//! | `cli`, `demo` | the program `rumormill`; its command `demo` |
+#![doc = include_str!("../features.md")]
 //!
 // What a build does not have leads to the list of features.
 #![cfg_attr(not(feature = "node"), doc = "[`Admission`]: #features")]
@@ -231,6 +244,8 @@
 #![cfg_attr(not(feature = "node"), doc = "[`View`]: #features")]
 #![cfg_attr(not(feature = "node"), doc = "[`protocol`]: #features")]
 #![cfg_attr(not(feature = "node"), doc = "[`state`]: #features")]
+#![cfg_attr(not(feature = "typed"), doc = "[`Shards`]: #features")]
+#![cfg_attr(not(feature = "gossip"), doc = "[`gossip`]: #features")]
 #![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint`]: #features")]
 #![cfg_attr(not(feature = "endpoint"), doc = "[`Pool`]: #features")]
 #![cfg_attr(feature = "endpoint", doc = "[`Pool`]: endpoint::Pool")]

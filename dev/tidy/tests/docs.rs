@@ -32,7 +32,7 @@ fn no_page_has_lines_that_only_rustdoc_hides() {
 #[test]
 fn the_blocks_of_the_tutorial_are_its_example() {
     let example = tree::text("examples/src/bin/counter.rs");
-    let start = example.find("use std::").expect("the example has imports");
+    let start = example.find("\nuse ").expect("the example has imports") + 1;
     assert_eq!(code_of("docs/guide/tutorial.md"), example[start..]);
 }
 
@@ -40,8 +40,8 @@ fn the_blocks_of_the_tutorial_are_its_example() {
 #[test]
 fn hello_is_the_node_of_the_readme() {
     let readme = tree::text("README.md");
-    let section = readme.split("\n## ").find(|section| section.starts_with("A node\n"));
-    let blocks = markdown::rust_blocks(section.expect("the README has the section \"A node\""));
+    let section = readme.split("\n## ").find(|section| section.starts_with("Calls and topics\n"));
+    let blocks = markdown::rust_blocks(section.expect("the README has a section on calls"));
     let (_, program) = blocks.first().expect("the section has a program");
     let example = tree::text("examples/src/bin/hello.rs");
     let start = example.find("\nuse ").expect("the example has imports");
@@ -75,9 +75,38 @@ fn the_figures_of_the_readme_are_those_that_were_measured() {
     let section = readme.split("\n## ").find(|section| section.starts_with("Figures"));
     let lines = section.expect("the README has figures").lines();
     let rows: Vec<_> = lines.filter(|line| line.starts_with("| ")).skip(1).collect();
-    assert!(!rows.is_empty(), "the README has no table of figures");
+    assert!((1..=6).contains(&rows.len()), "the README's table needs one to six rows");
     for row in rows {
         assert!(page.lines().any(|line| line == row), "performance.md lacks the row {row}");
+    }
+}
+
+#[test]
+fn all_pages_name_the_same_layers() {
+    let layers_of = |page: &str| -> Vec<String> {
+        let text = tree::text(page).replace("//! ", "");
+        let table = text.lines().skip_while(|line| !line.starts_with("| layer |"));
+        let rows = table.take_while(|line| line.starts_with('|')).skip(2);
+        let name = |row: &str| row.split(char::is_whitespace).nth(1).map(str::to_owned);
+        rows.filter_map(name).collect()
+    };
+    let layers = layers_of("ARCHITECTURE.md");
+    assert!(!layers.is_empty(), "ARCHITECTURE.md has no table of layers");
+    for page in ["docs/guide/concepts.md", "rumormill/src/lib.rs"] {
+        assert_eq!(layers_of(page), layers, "{page} differs from ARCHITECTURE.md");
+    }
+}
+
+#[test]
+fn the_table_of_features_has_each_feature() {
+    let (manifest, page) =
+        (tree::text("rumormill/Cargo.toml"), tree::text("rumormill/features.md"));
+    let section = manifest.split("\n[").find(|section| section.starts_with("features]"));
+    let lines = section.expect("the crate has features").lines();
+    let features = lines.filter_map(|line| Some(line.split_once(" = [")?.0));
+    let listed: String = page.lines().filter_map(|line| line.split('|').nth(1)).collect();
+    for feature in features.filter(|feature| *feature != "default") {
+        assert!(listed.contains(&format!("`{feature}`")), "add {feature} to rumormill/features.md");
     }
 }
 

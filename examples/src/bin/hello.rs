@@ -1,4 +1,4 @@
-//! The program of the README: two nodes, a call to a member that has a tag, and a message on a topic.
+//! A program of the README: two nodes, a call to a member that has a tag, and a message on a topic.
 //!
 //! `cargo run -q -p rumormill-examples --bin hello`
 #![expect(clippy::print_stdout, reason = "a program shows what it did")]
@@ -16,7 +16,6 @@ impl Call for Greet {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Only nodes with the secret may join. A real cluster parses the one that `rumormill secret` prints.
     let secret = Secret::generate();
     let builder = || Node::builder("readme", secret.clone());
     let greet = Protocol::calls((), async |(), _caller, Greet(name)| Ok(format!("hello, {name}")));
@@ -25,12 +24,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let bob = builder().join_all(alice.addresses()).start().await?;
     bob.synced().await;
 
-    // A view has the live members with their tags.
+    // Find the live members that have a tag, and call each of them.
     for host in &bob.select(&"role=host".parse()?) {
         println!("{}", bob.call(host.id(), Greet("Bob".into())).await?);
     }
 
-    // A topic carries messages to all members.
+    // Publish a message to all members.
     let mut news = alice.topic("news")?.subscribe();
     bob.topic("news")?.publish("Bob is here").await?;
     if let Some(TopicEvent::Message(message)) = news.recv().await {
