@@ -249,7 +249,10 @@ def main() -> None:
     problems = []
     for command in commands:
         problems += [f"{command}: {problem}" for problem in measure(command, arguments.built, arguments.baseline)]
-        write_summary()
+        try:
+            write_summary()
+        except LookupError as error:
+            problems.append(f"{command}: the summary keeps its former figures: {error}")
     print_outdated()
     if problems:
         sys.exit("\n".join(problems))
