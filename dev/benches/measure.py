@@ -35,7 +35,7 @@ WITH_BASELINE = ["broadcast", "calls"]
 # The program that each script starts.
 SCRIPTS = {"handlers.py": "rumormill", "hosts.py": "rumormill", "links.py": "link"}
 TOOLS = ["cargo", "ip", "nats-server", "nft", "serf"]
-PEER_CRATES = ["tarpc", "tokio", "tokio-rustls", "quinn"]
+PEER_CRATES = ["tarpc", "tokio", "tokio-rustls", "tonic", "quinn"]
 
 
 def output(*command: str | Path) -> str:
@@ -50,7 +50,7 @@ def build(name: str) -> Path:
     if name == "rumormill":
         arguments = ["-p", name]
     else:
-        feature = "simulated" if name == "members" else "tarpc"
+        feature = "simulated" if name == "members" else "tarpc,tonic"
         arguments = ["--manifest-path", "dev/benches/Cargo.toml", "--features", feature, f"--bin={name}"]
     output("cargo", "build", "--release", "--locked", "--target-dir", target, *arguments)
     return target / "release" / name

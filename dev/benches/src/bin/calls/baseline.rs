@@ -1,7 +1,7 @@
 //! This benchmark as it was built from another commit, which takes turns with the other rivals.
 //!
 //! It runs as a child process with servers of its own. For each line with a transport and a load, it runs
-//! one round and prints the calls a second.
+//! one round and prints its figures.
 
 use std::{
     io,
@@ -15,7 +15,12 @@ use bytes::Bytes;
 use rumormill_benches::{Outcome, process::Process, report::print_line};
 use tokio::{runtime::Runtime, task::spawn_blocking};
 
-use crate::{load::rate, ours::Client, servers::Servers};
+use crate::{
+    load::rate,
+    options::threads,
+    ours::Client,
+    servers::{Round, Servers},
+};
 
 /// The argument with which the program has to call [`follow`].
 pub(crate) const FOLLOW: &str = "--follow";
@@ -24,25 +29,27 @@ pub(crate) struct Baseline(Arc<Mutex<Process>>);
 
 impl Baseline {
     pub(crate) fn start(program: &Path) -> Outcome<Self> {
-        let process = Process::of(Command::new(program).arg(FOLLOW))
+        let process = Process::of(Command::new(program).args([FOLLOW, "--threads", &threads()]))
             .map_err(|error| format!("{}: {error}", program.display()))?;
         Ok(Self(Arc::new(Mutex::new(process))))
     }
 
-    /// Returns the calls a second of one round over `tcp` or `quic`.
-    pub(crate) async fn rate(
+    /// Runs one round over `tcp` or `quic`.
+    pub(crate) async fn round(
         &self,
         transport: &str,
         time: Duration,
         callers: usize,
         len: usize,
-    ) -> Outcome<f64> {
+    ) -> Outcome<Round> {
         let order = format!("{transport} {} {callers} {len}", time.as_millis());
         let process = self.0.clone();
         let round = move || {
             let mut process = process.lock().unwrap_or_else(PoisonError::into_inner);
             process.write_line(&order)?;
-            Ok(process.line()?.parse().map_err(|_| "the baseline has failed")?)
+            let line = process.line()?;
+            let (rate, cpu) = line.split_once(' ').ok_or("the baseline has failed")?;
+            Ok(Round { rate: rate.parse()?, cpu: cpu.parse()? })
         };
         spawn_blocking(round).await?
     }
@@ -61,13 +68,9 @@ pub(crate) fn follow(runtime: &Runtime) -> Outcome {
         let client = if transport == "quic" { &quic } else { &tcp };
         let time = Duration::from_millis(millis.parse()?);
         let body = Bytes::from(vec![7; len.parse()?]);
-        print_line(&runtime.block_on(rate(
-            time,
-            callers.parse()?,
-            client,
-            &body,
-            Client::call,
-        ))?)?;
+        let calls = rate(time, callers.parse()?, client, &body, Client::call);
+        let Round { rate, cpu } = runtime.block_on(servers.round(calls))?;
+        print_line(&format!("{rate} {cpu}"))?;
     }
     Ok(())
 }

@@ -26,30 +26,39 @@ use rumormill_benches::{
     report::{decimal, grouped, print_head, print_line, print_row},
     run_program,
 };
-use tokio::runtime::Runtime;
+use tokio::runtime::Builder;
 
 use crate::{
+    baseline::FOLLOW,
     load::{latency, rate},
     options::{Options, USAGE},
     ours::Client,
     rivals::{Rival, measure, rival},
-    servers::Servers,
+    servers::{SERVE, Servers},
 };
 
 fn main() -> ExitCode {
     run_program(|args| {
-        let runtime = Runtime::new()?;
-        // A service works in tasks. The thread of `main` is none of the workers.
-        let task = match args {
-            [only] if only == servers::SERVE => runtime.spawn(servers::serve()),
-            [only] if only == baseline::FOLLOW => return baseline::follow(&runtime),
+        let (role, args) = match args {
             [first, ..] if first == "--help" || first == "-h" => return print_line(&USAGE),
-            _ => match Options::parse(args)? {
-                options if options.is_peers => {
-                    runtime.spawn(peers::print_tables(options, Servers::start()?))
-                }
-                options => runtime.spawn(run(options, Servers::start()?)),
-            },
+            [first, rest @ ..] if first == SERVE || first == FOLLOW => (Some(&first[..]), rest),
+            all => (None, all),
+        };
+        let options = Options::parse(args)?;
+        let mut builder = Builder::new_multi_thread();
+        if let Some(threads) = options.threads {
+            builder.worker_threads(threads);
+        }
+        let runtime = builder.enable_all().build()?;
+        let _entered = runtime.enter();
+        // A service works in tasks. The thread of `main` is none of the workers.
+        let task = match role {
+            Some(SERVE) => runtime.spawn(servers::serve()),
+            Some(_) => return baseline::follow(&runtime),
+            None if options.is_peers => {
+                runtime.spawn(peers::print_tables(options, Servers::start()?))
+            }
+            None => runtime.spawn(run(options, Servers::start()?)),
         };
         runtime.block_on(task)?
     })
@@ -60,15 +69,11 @@ async fn run(options: Options, servers: Servers) -> Outcome {
     print_head("figure | variant | median | ÷ the first variant")?;
     let time = options.time;
     let echo = &servers.echo;
-    #[cfg(feature = "tonic")]
-    let grpc = &grpc::Client::connect(&servers.grpc).await?;
     for (name, len) in
         [("calls/s, 64 callers, 64 B", 64), ("calls/s, 64 callers, 16 KiB", 16 << 10)]
     {
         let body = &Bytes::from(vec![7; len]);
         let rivals = [
-            #[cfg(feature = "tonic")]
-            rival("tonic", move || rate(time, 64, grpc, body, grpc::Client::call)),
             rival("request", move || rate(time, 64, client, body, Client::request)),
             rival("call", move || rate(time, 64, client, body, Client::call)),
         ];

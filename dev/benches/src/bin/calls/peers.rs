@@ -7,6 +7,8 @@ use rumormill_benches::{
     rounds::Rounds,
 };
 
+#[cfg(feature = "tonic")]
+use crate::grpc;
 #[cfg(feature = "tarpc")]
 use crate::tarpc_peer;
 use crate::{
@@ -16,21 +18,27 @@ use crate::{
     options::Options,
     ours::Client,
     rivals::{measure, rival},
-    servers::Servers,
+    servers::{Round, Servers},
 };
 
-/// The name of a row, and the figure of each rival in each round.
-type Row = (&'static str, Rounds<&'static str, f64>);
+/// The name of a row, and the figures of each rival in each round.
+type Row = (&'static str, Rounds<&'static str, Round>);
+
+/// The title of a table, and the figure that it shows.
+type Figure = (&'static str, fn(&Round) -> f64);
 
 pub(crate) async fn print_tables(options: Options, servers: Servers) -> Outcome {
     let tcp = &Client::join(&servers.tcp, &servers.secret).await?;
     let quic = &Client::join(&servers.quic, &servers.secret).await?;
     let rows = measure_calls(&options, &servers, tcp, quic).await?;
-    print_calls(&rows, TCP, &[TARPC, TARPC_TLS])?;
-    print_calls(&rows, QUIC, &[QUINN])?;
+    print_calls(&rows, RATE, TCP, &[TARPC, TARPC_TLS, TONIC])?;
+    print_calls(&rows, CPU, TCP, &[TARPC, TARPC_TLS, TONIC])?;
+    print_calls(&rows, RATE, QUIC, &[QUINN])?;
     if options.baseline.is_some() {
-        print_calls(&rows, TCP, &[BASELINE_TCP])?;
-        print_calls(&rows, QUIC, &[BASELINE_QUIC])?;
+        for figure in [RATE, CPU] {
+            print_calls(&rows, figure, TCP, &[BASELINE_TCP])?;
+            print_calls(&rows, figure, QUIC, &[BASELINE_QUIC])?;
+        }
     }
 
     print_services(&rows)?;
@@ -48,6 +56,8 @@ async fn measure_calls(
     let tarpc = &tarpc_peer::Client::new(bare::connect(&servers.tarpc).await?);
     #[cfg(feature = "tarpc")]
     let tarpc_tls = &tarpc_peer::Client::new(bare::connect_tls(&servers.tarpc_tls).await?);
+    #[cfg(feature = "tonic")]
+    let tonic = &grpc::Client::connect(&servers.grpc).await?;
     let quinn = &bare_quinn::Client::connect(&servers.quinn).await?;
     let baseline = options.baseline.as_deref().map(Baseline::start).transpose()?;
     let mut rows = Vec::new();
@@ -55,22 +65,31 @@ async fn measure_calls(
         let body = &Bytes::from(vec![7; len]);
         let mut rivals = vec![
             #[cfg(feature = "tarpc")]
-            rival(TARPC, move || rate(time, callers, tarpc, body, tarpc_peer::Client::call)),
-            rival(TCP, move || rate(time, callers, tcp, body, Client::call)),
+            rival(TARPC, move || {
+                servers.round(rate(time, callers, tarpc, body, tarpc_peer::Client::call))
+            }),
+            rival(TCP, move || servers.round(rate(time, callers, tcp, body, Client::call))),
             #[cfg(feature = "tarpc")]
             rival(TARPC_TLS, move || {
-                rate(time, callers, tarpc_tls, body, tarpc_peer::Client::call)
+                servers.round(rate(time, callers, tarpc_tls, body, tarpc_peer::Client::call))
             }),
-            rival(QUINN, move || rate(time, callers, quinn, body, bare_quinn::Client::call)),
-            rival(QUIC, move || rate(time, callers, quic, body, Client::call)),
+            #[cfg(feature = "tonic")]
+            rival(TONIC, move || {
+                servers.round(rate(time, callers, tonic, body, grpc::Client::call))
+            }),
+            rival(QUINN, move || {
+                servers.round(rate(time, callers, quinn, body, bare_quinn::Client::call))
+            }),
+            rival(QUIC, move || servers.round(rate(time, callers, quic, body, Client::call))),
         ];
         if name == MANY_SMALL {
-            rivals
-                .push(rival(SERVICE, move || rate(time, callers, tcp, body, Client::call_service)));
+            rivals.push(rival(SERVICE, move || {
+                servers.round(rate(time, callers, tcp, body, Client::call_service))
+            }));
         }
         if let Some(baseline) = &baseline {
-            rivals.push(rival(BASELINE_QUIC, move || baseline.rate(QUIC, time, callers, len)));
-            rivals.push(rival(BASELINE_TCP, move || baseline.rate(TCP, time, callers, len)));
+            rivals.push(rival(BASELINE_QUIC, move || baseline.round(QUIC, time, callers, len)));
+            rivals.push(rival(BASELINE_TCP, move || baseline.round(TCP, time, callers, len)));
         }
         rows.extend(measure(options, name, &rivals).await?.map(|rounds| (name, rounds)));
     }
@@ -78,17 +97,22 @@ async fn measure_calls(
 }
 
 /// Prints the medians of a transport and of `peers`, and the medians of the ratios in each round.
-fn print_calls(rows: &[Row], transport: &'static str, peers: &[&'static str]) -> Outcome {
-    let mut columns = format!("calls/s over {transport} | rumormill");
+fn print_calls(
+    rows: &[Row],
+    (title, figure): Figure,
+    transport: &'static str,
+    peers: &[&'static str],
+) -> Outcome {
+    let mut columns = format!("{title} over {transport} | rumormill");
     for peer in peers {
         columns += &format!(" | {peer} | ÷ {peer}");
     }
     print_head(&columns)?;
     for (name, rounds) in rows {
-        let median = |rival| two_digits(rounds.median(rival, |figure| *figure));
+        let median = |rival| two_digits(rounds.median(rival, figure));
         let mut cells = format!("{name} | {}", median(transport));
         for peer in peers {
-            let ratio = rounds.ratio_cell(transport, peer, |figure| *figure);
+            let ratio = rounds.ratio_cell(transport, peer, figure);
             cells += &format!(" | {} | {ratio}", median(peer));
         }
         print_row(&cells)?;
@@ -99,8 +123,8 @@ fn print_calls(rows: &[Row], transport: &'static str, peers: &[&'static str]) ->
 fn print_services(rows: &[Row]) -> Outcome {
     print_head("calls to a service over tcp | calls/s | ÷ calls to a member")?;
     for (name, rounds) in rows.iter().filter(|(name, _)| *name == MANY_SMALL) {
-        let median = two_digits(rounds.median(SERVICE, |figure| *figure));
-        let ratio = rounds.ratio_cell(SERVICE, TCP, |figure| *figure);
+        let median = two_digits(rounds.median(SERVICE, |round| round.rate));
+        let ratio = rounds.ratio_cell(SERVICE, TCP, |round| round.rate);
         print_row(&format!("{name} | {median} | {ratio}"))?;
     }
     Ok(())
@@ -140,12 +164,16 @@ const LOADS: [(&str, usize, usize); 5] = [
 /// The row in which a service is called, too.
 const MANY_SMALL: &str = "64 callers, 64 B";
 
+const RATE: Figure = ("calls/s", |round| round.rate);
+const CPU: Figure = ("CPU µs for a call", |round| round.cpu);
+
 const TCP: &str = "tcp";
 const QUIC: &str = "quic";
 const SERVICE: &str = "service";
 const RUSTLS: &str = "tokio-rustls";
 const TARPC: &str = "tarpc";
 const TARPC_TLS: &str = "tarpc with TLS";
+const TONIC: &str = "tonic";
 const QUINN: &str = "bare quinn";
 const BASELINE_TCP: &str = "baseline over tcp";
 const BASELINE_QUIC: &str = "baseline over quic";

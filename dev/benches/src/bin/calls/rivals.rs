@@ -6,22 +6,22 @@ use rumormill_benches::{Outcome, rounds::Rounds};
 use crate::options::Options;
 
 /// A name, and what measures one round of it.
-pub(crate) type Rival<'a> =
-    (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<f64>> + Send + Sync + 'a>);
+pub(crate) type Rival<'a, T = f64> =
+    (&'static str, Box<dyn Fn() -> BoxFuture<'a, Outcome<T>> + Send + Sync + 'a>);
 
-pub(crate) fn rival<'a, F: Future<Output = Outcome<f64>> + Send + 'a>(
+pub(crate) fn rival<'a, T, F: Future<Output = Outcome<T>> + Send + 'a>(
     name: &'static str,
     round: impl Fn() -> F + Send + Sync + 'a,
-) -> Rival<'a> {
+) -> Rival<'a, T> {
     (name, Box::new(move || Box::pin(round())))
 }
 
 /// Runs the rivals of a row in turns. Returns `None` if the options leave that row out.
-pub(crate) async fn measure(
+pub(crate) async fn measure<T>(
     options: &Options,
     row: &str,
-    rivals: &[Rival<'_>],
-) -> Outcome<Option<Rounds<&'static str, f64>>> {
+    rivals: &[Rival<'_, T>],
+) -> Outcome<Option<Rounds<&'static str, T>>> {
     if !row.contains(&options.row) {
         return Ok(None);
     }

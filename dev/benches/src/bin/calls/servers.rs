@@ -1,10 +1,13 @@
 //! The servers of all rivals, in a child process.
 
 use rumormill::Secret;
-use rumormill_benches::{Outcome, process::Process, report::print_line};
-use tokio::io::{AsyncReadExt, stdin};
+use rumormill_benches::{Outcome, process::Process, report::print_line, usage::cpu_time};
+use tokio::{
+    io::{AsyncReadExt, stdin},
+    time::Instant,
+};
 
-use crate::{bare, bare_quinn, load::sink, ours};
+use crate::{bare, bare_quinn, load::sink, options::threads, ours};
 
 /// The argument with which the program has to call [`serve`].
 pub(crate) const SERVE: &str = "--serve";
@@ -23,12 +26,21 @@ pub(crate) struct Servers {
     pub(crate) tarpc: String,
     #[cfg(feature = "tarpc")]
     pub(crate) tarpc_tls: String,
-    _process: Process,
+    process: Process,
+}
+
+/// The figures of one round of calls.
+pub(crate) struct Round {
+    /// Calls a second.
+    pub(crate) rate: f64,
+    /// The CPU time of both processes for one call, in µs.
+    pub(crate) cpu: f64,
 }
 
 impl Servers {
+    /// Starts the servers on as many worker threads as this runtime has.
     pub(crate) fn start() -> Outcome<Self> {
-        let mut process = Process::start(&[SERVE])?;
+        let mut process = Process::start(&[SERVE, "--threads", &threads()])?;
         let mut next = || -> Outcome<String> {
             let line = Some(process.line()?).filter(|line| !line.is_empty());
             Ok(line.ok_or("the server has not started")?)
@@ -46,8 +58,19 @@ impl Servers {
             tarpc: next()?,
             #[cfg(feature = "tarpc")]
             tarpc_tls: next()?,
-            _process: process,
+            process,
         })
+    }
+
+    /// Runs calls to these servers, which return their rate, and adds their CPU time.
+    pub(crate) async fn round(&self, rate: impl Future<Output = Outcome<f64>>) -> Outcome<Round> {
+        let cpu =
+            || -> Outcome<_> { Ok(cpu_time(std::process::id())? + cpu_time(self.process.id())?) };
+        let before = cpu()?;
+        let start = Instant::now();
+        let rate = rate.await?;
+        let calls = rate * start.elapsed().as_secs_f64();
+        Ok(Round { rate, cpu: cpu()?.saturating_sub(before).as_secs_f64() * 1e6 / calls })
     }
 }
 
