@@ -48,8 +48,15 @@ pub struct Inbox(Arc<InboxSender>);
 
 /// Takes the payloads of named protocols in the read loop of a conn, so it must never block.
 pub trait NamedReceiver: Send + Sync {
-    /// A request has arrived from this session of a peer. Its first 8 bytes are the id for its reply.
-    fn on_request(&self, from: NodeId, session: u64, request: Bytes);
+    /// Requests from this session of a peer have arrived in one frame. The first 8 bytes of each are the id for
+    /// its reply.
+    fn on_requests(
+        &self,
+        from: NodeId,
+        session: u64,
+        arrival: Instant,
+        requests: &mut dyn Iterator<Item = Bytes>,
+    );
     /// A request of a peer that has only an invitation has arrived. By default it is ignored.
     fn on_invited_request(&self, _from: NodeId, _session: u64, _request: Bytes) {}
     /// A message has arrived.

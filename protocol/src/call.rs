@@ -1,6 +1,12 @@
 //! A call, from its request to its reply.
 
-use std::{borrow::Cow, fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    fmt,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_compression::Compression;
@@ -184,10 +190,20 @@ impl<T, E> EncodedCall<T, E> {
     }
 
     /// Makes the call to one node.
-    pub(crate) async fn run(mut self, to: NodeId, deadline: Instant) -> Result<T, CallError<E>> {
-        let request = std::mem::replace(&mut self.request, Ok(Vec::new()));
-        let timer = self.dispatcher.called.start(&self.name);
-        timer.stop(self.attempt(to, Queueing::Allowed, request, deadline).await)
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an `async fn` stores its arguments twice, and each call allocates this future"
+    )]
+    pub(crate) fn run(
+        mut self,
+        to: NodeId,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<T, CallError<E>>> {
+        async move {
+            let request = std::mem::replace(&mut self.request, Ok(Vec::new()));
+            let timer = self.dispatcher.called.start(&self.name);
+            timer.stop(self.attempt(to, Queueing::Allowed, request, deadline).await)
+        }
     }
 
     pub(crate) async fn attempt(
@@ -201,7 +217,8 @@ impl<T, E> EncodedCall<T, E> {
         let span = info_span!("call", protocol = &**name, %to, call = Empty);
         let reply = match request.map(|request| self.complete(to, queueing, request)) {
             Ok(request) => {
-                let exchange = exchange(dispatcher, to, name, request, deadline);
+                // Pinned, so that the span does not copy it.
+                let exchange = pin!(exchange(dispatcher, to, name, request, deadline));
                 exchange.instrument(span).await.map_err(|kind| explain(dispatcher, to, kind))
             }
             Err(failure) => Err(failure),
@@ -297,22 +314,19 @@ async fn exchange(
     };
     let mut sent = SentRequest { sender, open: sender.open_request(), has_reply: false };
     Span::current().record("call", sent.open.id());
-    let replying = async {
-        let request = Outgoing::Request(sent.open.id(), request);
-        let mut unflushed = Unflushed::default();
-        let queued = dispatcher
-            .tasks
-            .send_queues
-            .send(sender, request, deadline, &mut unflushed)
-            .transpose();
-        unflushed.flush_if_alone();
-        // Boxed, since the future of each call is moved, and few of them wait here.
-        if let Some(waiting) = queued.map(|queued| Box::pin(sent.wait_in_queue(queued, deadline))) {
-            return waiting.await;
+    let request = Outgoing::Request(sent.open.id(), request);
+    let mut unflushed = Unflushed::default();
+    let queued = dispatcher.tasks.send_queues.send(sender, request, deadline, &mut unflushed);
+    unflushed.flush_if_alone();
+    let reply = match queued.transpose() {
+        None => {
+            let reply = timeout_at(deadline, sent.open.reply()).await;
+            reply.map(|reply| reply.map_err(ErrorKind::of_request))
         }
-        sent.open.reply().await.map_err(ErrorKind::of_request)
+        // Boxed, since the future of each call is moved, and few of them wait here.
+        Some(queued) => timeout_at(deadline, Box::pin(sent.wait_in_queue(queued, deadline))).await,
     };
-    let Ok(reply) = timeout_at(deadline, replying).await else {
+    let Ok(reply) = reply else {
         return Err(if sent.open.withdraw() { ErrorKind::Timeout } else { ErrorKind::NotSent });
     };
     let reply = reply?;
@@ -335,6 +349,8 @@ pub(crate) async fn local(
     let mut sent = LocalRequest { link, id, has_reply: false };
     dispatcher.dispatch(
         Origin { session: 0, node: dispatcher.node },
+        Instant::now(),
+        dispatcher.served(&request).as_ref(),
         request,
         ReplyTo::Local(reply_to),
     );

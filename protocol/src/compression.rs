@@ -2,7 +2,7 @@
 //!
 //! The sender alone decides, for each message and peer. So no state has to survive a restart of either node.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::OnceLock};
 
 use bytes::Bytes;
 use rumormill_compression::{Compression, ExpandError, expand, expanded_len};
@@ -15,9 +15,9 @@ use crate::{
     wire::Status,
 };
 
-/// What the program has chosen by the names of protocols.
+/// What the program has chosen by the names of protocols. Most programs choose nothing, and their calls take no lock.
 #[derive(Default)]
-pub(crate) struct CompressionTable(RwLock<BTreeMap<Box<str>, Compression>>);
+pub(crate) struct CompressionTable(OnceLock<RwLock<BTreeMap<Box<str>, Compression>>>);
 
 /// The body of a call that waits for its handler.
 #[derive(Default)]
@@ -49,14 +49,15 @@ impl Protocols {
     /// ```
     pub fn set_compression(&self, name: &str, compression: Compression) {
         debug!(protocol = name, ?compression, "set the compression of a protocol");
-        self.0.tasks.compression.0.write().insert(name.into(), compression);
+        let table = self.0.tasks.compression.0.get_or_init(RwLock::default);
+        table.write().insert(name.into(), compression);
     }
 }
 
 impl CompressionTable {
     /// Returns what the program has chosen for a protocol, or else the choice of its type.
     pub(crate) fn get(&self, name: &str, of_type: Compression) -> Compression {
-        self.0.read().get(name).copied().unwrap_or(of_type)
+        self.0.get().and_then(|table| table.read().get(name).copied()).unwrap_or(of_type)
     }
 }
 

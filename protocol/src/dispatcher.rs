@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    iter::once,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, OnceLock, Weak,
@@ -256,13 +257,23 @@ impl Dispatcher {
         }
     }
 
+    /// Returns the protocol that a request names, if it is served.
+    pub(crate) fn served(&self, request: &Request) -> Option<Arc<Served>> {
+        self.served.read().get(str::from_utf8(&request.name).ok()?).cloned()
+    }
+
     /// Handles a request of another node or of this one. Never waits.
-    pub(crate) fn dispatch(&self, from: Origin, mut request: Request, reply_to: ReplyTo) {
+    pub(crate) fn dispatch(
+        &self,
+        from: Origin,
+        arrival: Instant,
+        served: Option<&Arc<Served>>,
+        mut request: Request,
+        reply_to: ReplyTo,
+    ) {
         let may_queue = !request.metadata.pop_flag(NO_QUEUE);
-        let name = str::from_utf8(&request.name).unwrap_or_default();
-        let served = self.served.read().get(name).cloned();
-        let reply = match (request.kind, served.as_deref()) {
-            (RequestKind::Open, _) => return self.open(from, served.as_ref(), request, reply_to),
+        let reply = match (request.kind, served.map(Arc::as_ref)) {
+            (RequestKind::Open, _) => return self.open(from, served, request, reply_to),
             (RequestKind::Call, Some(served @ Served { handler: Handler::Calls(service), .. })) => {
                 let Some(refusal) = self.refusal(served, from.node, &request.metadata) else {
                     let Request { id, metadata, body, timeout, is_compressed, .. } = request;
@@ -275,9 +286,10 @@ impl Dispatcher {
                     };
                     let reply_compression = match &reply_to {
                         ReplyTo::Local(_) => Compression::Off,
-                        ReplyTo::Remote(..) => self.tasks.compression.get(name, served.compression),
+                        ReplyTo::Remote(..) => {
+                            self.tasks.compression.get(&served.name, served.compression)
+                        }
                     };
-                    let arrival = Instant::now();
                     let deadline = arrival + timeout;
                     let job = Job {
                         from,
@@ -296,7 +308,9 @@ impl Dispatcher {
                 service.count(Status::of_reply(&refusal).expect("invariant: a reply has a status"));
                 refusal
             }
-            (RequestKind::Call, None) if self.is_expected(name) => Status::Busy.with_body(LEAVING),
+            (RequestKind::Call, None) if self.is_expected(&request.name) => {
+                Status::Busy.with_body(LEAVING)
+            }
             (RequestKind::Call, _) => self.count_unknown(),
         };
         reply_to.send_now(reply);
@@ -449,11 +463,12 @@ impl Dispatcher {
 
     /// Whether a worker may be about to serve a protocol. If another version is served, that worker is there, and
     /// callers may need `UnknownProtocol` to fall back.
-    fn is_expected(&self, name: &str) -> bool {
+    fn is_expected(&self, name: &[u8]) -> bool {
         fn without_version(name: &str) -> Option<&str> {
             let (stem, version) = name.rsplit_once('/')?;
             version.parse::<u32>().is_ok().then_some(stem)
         }
+        let name = str::from_utf8(name).unwrap_or_default();
         !name.starts_with(RESERVED)
             && self.workers_due.lock().is_some_and(|due| Instant::now() < due)
             && !without_version(name).is_some_and(|stem| {
@@ -485,20 +500,34 @@ impl Served {
 }
 
 impl NamedReceiver for Dispatcher {
-    fn on_request(&self, from: NodeId, session: u64, request: Bytes) {
-        match (Request::decode(request), self.link(from)) {
-            (Some(request), Ok(Link::Remote(sender))) => {
-                let reply_to = ReplyTo::Remote(sender.for_replies(&request.name), request.id);
-                self.dispatch(Origin { session, node: from }, request, reply_to);
+    fn on_requests(
+        &self,
+        from: NodeId,
+        session: u64,
+        arrival: Instant,
+        requests: &mut dyn Iterator<Item = Bytes>,
+    ) {
+        let Ok(Link::Remote(sender)) = self.link(from) else { return };
+        let mut served: Option<Arc<Served>> = None;
+        for request in requests {
+            let Some(request) = Request::decode(request) else {
+                self.stats.lock().malformed += 1;
+                continue;
+            };
+            if served.as_ref().is_none_or(|last| last.name.as_bytes() != request.name) {
+                served = self.served(&request);
             }
-            (Some(_), _) => (),
-            (None, _) => self.stats.lock().malformed += 1,
+            let reply_to = ReplyTo::Remote(sender.clone().for_replies(&request.name), request.id);
+            let from = Origin { session, node: from };
+            self.dispatch(from, arrival, served.as_ref(), request, reply_to);
         }
     }
 
     fn on_invited_request(&self, from: NodeId, session: u64, request: Bytes) {
         match (Request::decode(request.clone()), self.link(from)) {
-            (Some(it), _) if it.name == TICKETS_PROTOCOL => self.on_request(from, session, request),
+            (Some(it), _) if it.name == TICKETS_PROTOCOL => {
+                self.on_requests(from, session, Instant::now(), &mut once(request))
+            }
             (Some(it), Ok(Link::Remote(sender))) => {
                 ReplyTo::Remote(sender, it.id).send_now(Status::Denied.encode());
             }
@@ -523,15 +552,15 @@ impl NamedReceiver for Dispatcher {
                     sender.withdraw_reply(id);
                 }
             }
-            Some(Message::Data { stream: id, data }) => match (stream(id), self.link(from)) {
-                (Some(stream), _) => stream.on_data(data),
-                (None, Ok(link)) => {
-                    if let Some(reply) = self.streams.reply_for_ended(from, id, &data) {
-                        link.send_or_drop(reply.encode());
-                    }
+            Some(Message::Data { stream: id, data }) => {
+                if let Some(stream) = stream(id) {
+                    stream.on_data(data);
+                } else if let Ok(link) = self.link(from)
+                    && let Some(reply) = self.streams.reply_for_ended(from, id, &data)
+                {
+                    link.send_or_drop(reply.encode());
                 }
-                (None, Err(_)) => (),
-            },
+            }
             Some(Message::Ack { stream: id, ack }) => {
                 stream(id).into_iter().for_each(|stream| stream.on_ack(ack));
             }

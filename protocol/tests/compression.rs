@@ -9,7 +9,7 @@ use rumormill_endpoint::{
 };
 use rumormill_protocol::{CallError, Caller, Compression, ErrorKind, Protocol};
 use rumormill_transport_api::NodeId;
-use tokio::{runtime::Builder, task::JoinSet};
+use tokio::{runtime::Builder, task::JoinSet, time::Instant};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
@@ -21,10 +21,12 @@ const MAX_MESSAGE: usize = 10 << 20;
 struct RawServer(Arc<Endpoint>, fn(&[u8]) -> Vec<u8>);
 
 impl NamedReceiver for RawServer {
-    fn on_request(&self, from: NodeId, _: u64, request: Bytes) {
-        let id = u64::from_be_bytes(*request.first_chunk().expect("a request has an id"));
+    fn on_requests(&self, from: NodeId, _: u64, _: Instant, all: &mut dyn Iterator<Item = Bytes>) {
         let sender = self.0.named_sender(from).expect("the caller is known");
-        sender.send_or_drop(NamedKind::Reply(id), self.1(&request).into());
+        for request in all {
+            let id = u64::from_be_bytes(*request.first_chunk().expect("a request has an id"));
+            sender.send_or_drop(NamedKind::Reply(id), self.1(&request).into());
+        }
     }
 
     fn on_message(&self, _: NodeId, _: Bytes) {}

@@ -234,7 +234,7 @@ async fn a_dropped_stream_gives_up_after_a_minute_without_progress_even_if_its_p
 struct AcksNothing(Arc<Endpoint>);
 
 impl NamedReceiver for AcksNothing {
-    fn on_request(&self, _: NodeId, _: u64, _: Bytes) {}
+    fn on_requests(&self, _: NodeId, _: u64, _: Instant, _: &mut dyn Iterator<Item = Bytes>) {}
 
     fn on_message(&self, from: NodeId, mut message: Bytes) {
         if message.get_u8() == 1 {

@@ -2,6 +2,7 @@
 
 use std::{
     future::{Future, poll_fn},
+    iter::{from_fn, once},
     pin::{Pin, pin},
     task::Poll,
 };
@@ -55,7 +56,7 @@ impl ConnContext {
         complete
     }
 
-    pub(super) async fn deliver(&self, mut frame: OpenedFrame) {
+    pub(super) async fn deliver(&self, mut frame: OpenedFrame, arrival: Instant) {
         if self.is_invited {
             return self.deliver_of_invited(&frame);
         }
@@ -65,19 +66,43 @@ impl ConnContext {
                 self.peer.complete_request(id, RequestOutcome::Lost);
             }
         }
-        let mut dispatched = 0;
-        for (id, reply) in frame.replies() {
-            self.deliver_reply(id, reply);
-            dispatched += 1;
-        }
-        if dispatched > 0 {
-            self.shared.counters.dispatched.add(dispatched);
-        }
+        self.deliver_replies(&frame, arrival);
         for (class, messages) in frame.batches(self.peer.node(), &self.via) {
             if class == Class::Bulk && self.shared.inbox(class).is_closed() {
                 self.refuse_requests(&messages);
             }
             self.pause_reading(pin!(self.deliver_or_defer(class, messages))).await;
+        }
+    }
+
+    /// Delivers the replies in a frame in their order, including those with reserved ids.
+    fn deliver_replies(&self, frame: &OpenedFrame, arrival: Instant) {
+        let Self { shared, peer, session, .. } = self;
+        let mut dispatched = 0;
+        let mut replies = frame.replies().inspect(|_| dispatched += 1).peekable();
+        while let Some((id, bytes)) = replies.next() {
+            if id != NAMED_REQUEST {
+                self.deliver_reply(id, bytes, arrival);
+                continue;
+            }
+            // Consecutive requests go together, so that they share the look-ups of their peer and protocol.
+            let following = from_fn(|| Some(replies.next_if(|(id, _)| *id == NAMED_REQUEST)?.1));
+            let mut requests = once(bytes).chain(following);
+            match shared.named_receiver() {
+                Some(receiver) => {
+                    receiver.on_requests(
+                        peer.node(),
+                        session.theirs.session,
+                        arrival,
+                        &mut requests,
+                    );
+                }
+                None => shared.counters.overflowed(Class::Bulk, requests.count() as u64),
+            }
+        }
+        drop(replies);
+        if dispatched > 0 {
+            shared.counters.dispatched.add(dispatched);
         }
     }
 
@@ -119,13 +144,10 @@ impl ConnContext {
     }
 
     /// Completes a request, or passes on what a reserved id carries.
-    fn deliver_reply(&self, id: u64, mut bytes: Bytes) {
-        let Self { shared, peer, session, .. } = self;
+    fn deliver_reply(&self, id: u64, mut bytes: Bytes, arrival: Instant) {
+        let Self { shared, peer, .. } = self;
         match id {
-            NAMED_MESSAGE | NAMED_REQUEST => match shared.named_receiver() {
-                Some(receiver) if id == NAMED_REQUEST => {
-                    receiver.on_request(peer.node(), session.theirs.session, bytes)
-                }
+            NAMED_MESSAGE => match shared.named_receiver() {
                 Some(receiver) => receiver.on_message(peer.node(), bytes),
                 None => shared.counters.overflowed(Class::Bulk, 1),
             },
@@ -151,7 +173,7 @@ impl ConnContext {
             },
             _ => {
                 if let Some(sent_at) = peer.complete_request(id, RequestOutcome::Reply(bytes)) {
-                    self.counters.record_latency(Latency::RoundTrip, sent_at.elapsed());
+                    self.counters.record_latency(Latency::RoundTrip, arrival - sent_at);
                 }
             }
         }

@@ -327,12 +327,12 @@ impl ConnContext {
         // A piece is stored first. A sender may flush the ack at once, and the peer go on over another conn.
         let complete = frame.piece.take().map(|piece| self.reassemble(lane, piece));
         self.abort_dead_conn(lane, counter);
-        self.on_received(received, &frame);
+        let arrival = self.on_received(received, &frame);
         for message in complete.into_iter().flatten() {
-            self.deliver(message).await;
+            self.deliver(message, arrival).await;
         }
         if frame.has_messages() {
-            self.deliver(frame).await;
+            self.deliver(frame, arrival).await;
         }
         // Probes share a conn of datagrams, so that is not paused for a message which is soon over.
         let needs_room = |len| lane == Lane::Bulk && (!self.is_lossy() || len > MAX_SHORT_MESSAGE);
@@ -342,8 +342,8 @@ impl ConnContext {
         Ok(())
     }
 
-    /// Notes a frame for its ack, and handles the acks in it.
-    fn on_received(&self, received: Received, frame: &OpenedFrame) {
+    /// Notes a frame for its ack, and handles the acks in it. Returns the time of its arrival.
+    fn on_received(&self, received: Received, frame: &OpenedFrame) -> Instant {
         let Received { lane, counter, len, urgency, has_backlog } = received;
         let mut state = self.link.lock();
         let now = Instant::now();
@@ -363,6 +363,7 @@ impl ConnContext {
         for ack in frame.acks() {
             self.on_ack(&mut state, ack, frame.arrivals[ack.lane() as usize], now);
         }
+        now
     }
 
     /// A new stream begins with all unacked frames of the last one, and the peer's first ack is behind them.
