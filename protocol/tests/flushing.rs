@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use rumormill_endpoint::Endpoint;
-use rumormill_protocol::{CallError, Protocol};
+use rumormill_protocol::{CallError, ErrorKind, Protocol};
 
 use crate::peer::{MS, Peer, SECOND, echo, network, pair, pause};
 
@@ -55,7 +55,7 @@ async fn a_single_caller_writes_its_request_and_further_ones_share_a_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_reply_of_a_batch_leaves_before_the_other_handlers_run() {
+async fn the_replies_of_a_batch_share_a_frame() {
     let (a, b) = pair(&network(), "stream").await;
     let frames = async |endpoint: Arc<Endpoint>, _, _| Ok(frames_of(&endpoint).to_string().into());
     b.serve(Protocol::bytes("echo/1", b.endpoint.clone(), frames));
@@ -64,9 +64,31 @@ async fn the_first_reply_of_a_batch_leaves_before_the_other_handlers_run() {
     }
     let before = frames_out(&b);
     let calls: Vec<_> = (0..4).map(|_| begin(&a, &b, "hi")).collect();
-    for (call, sent) in calls.into_iter().zip([0, 1, 1, 1]) {
-        assert_eq!(call.await.unwrap(), (before + sent).to_string());
+    for call in calls {
+        assert_eq!(call.await.unwrap(), before.to_string());
     }
+    assert_eq!(frames_out(&b), before + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_request_of_a_frame_reaches_its_own_protocol() {
+    let (a, b) = pair(&network(), "stream").await;
+    warm_up(&a, &b).await;
+    for name in ["one/1", "two/1"] {
+        b.serve(Protocol::bytes(name, name, async |name, _, _| Ok(name.into())));
+    }
+    let before = frames_out(&a);
+    let names = ["one/1", "one/1", "one/1", "two/1", "unknown/1", "unknown/1", "one/1"];
+    let calls =
+        names.map(|name| tokio::spawn(a.protocols.call_bytes(b.id, name, "").into_future()));
+    for (name, call) in names.into_iter().zip(calls) {
+        let expected = match name {
+            "unknown/1" => Err(Some(ErrorKind::UnknownProtocol)),
+            served => Ok(served.into()),
+        };
+        assert_eq!(call.await.unwrap().map_err(|error| error.kind()), expected);
+    }
+    assert!(frames_out(&a) <= before + 2, "the requests have not shared a frame");
 }
 
 #[tokio::test(start_paused = true)]

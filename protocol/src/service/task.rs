@@ -2,8 +2,8 @@
 //!
 //! A task for each call lets tokio spread handlers over its threads. But waking a thread costs more than
 //! a quick handler, so one task starts those that arrive together. A handler that has to wait moves to a
-//! task of its own, and after a slow one so do all the others. That task writes the first reply of such a batch at
-//! once, and the others in one frame.
+//! task of its own, and after a slow one so do all the others. The replies of such a batch share a frame, so their
+//! callers wake together, and their next requests share one, too.
 
 use std::{
     convert::Infallible,
@@ -75,17 +75,12 @@ impl Service {
         let until = now + MAX_BATCH_TIME;
         let mut unflushed = Unflushed::default();
         let begin_all = |cx: &mut Context<'_>| {
-            for (index, (key, job)) in jobs.by_ref().enumerate() {
+            for (key, job) in jobs.by_ref() {
                 let span = self.span(&job);
                 if let Some(rest) =
                     span.in_scope(|| self.begin(key, job, &mut now, &mut unflushed, cx))
                 {
                     self.tasks.spawn(self.clone().wait_for(rest).instrument(span));
-                }
-                // The calling node can work on this reply meanwhile. Otherwise each node would wait for the whole
-                // batch of the other one.
-                if index == 0 {
-                    take(&mut unflushed).flush();
                 }
                 if now > until {
                     break;
