@@ -2,12 +2,14 @@
 
 use std::{
     future::pending,
+    hint::black_box,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
 
+use allocation_counter::AllocationInfo;
 use rumormill_protocol::{
     CallError, Codec, ErrorKind, ItemSender, Items, Protocol, Protocols, StreamCall,
 };
@@ -15,6 +17,7 @@ use rumormill_transport_mem::Link;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
+    runtime::Builder,
     sync::mpsc,
     task::JoinSet,
     time::{Instant, timeout},
@@ -268,3 +271,51 @@ async fn a_drain_does_not_wait_for_items_that_the_node_reads() {
     assert!(a.protocols.drain(Instant::now() + SECOND).await);
     assert!(!b.protocols.drain(Instant::now() + SECOND).await);
 }
+
+/// Measures the memory of both nodes for [`IDLE_STREAMS`] whose callers read one item, and wait for the next one.
+fn memory_of_idle_streams(protocol: Protocol, len: usize) -> AllocationInfo {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime = runtime.expect("a runtime starts");
+    let (a, b) = runtime.block_on(async { pair(&network(), "stream").await });
+    b.serve(protocol);
+    let open = async || {
+        for _ in 0..IDLE_STREAMS {
+            let request = Lines { count: 1, len, then: Then::Wait };
+            let mut items = a.protocols.call_stream(b.id, request).await.expect("it is served");
+            assert!(matches!(items.next().await, Some(Ok(_))));
+            tokio::spawn(async move { items.next().await });
+        }
+        pause(5 * SECOND).await;
+    };
+    // The first streams let the buffers of the conn grow.
+    runtime.block_on(open());
+    allocation_counter::measure(|| runtime.block_on(open()))
+}
+
+#[test]
+fn an_idle_stream_keeps_no_room_for_items() {
+    // Longer buffers are pooled for the whole process, and so shared with other tests.
+    for len in [0, 10_000] {
+        let memory = memory_of_idle_streams(Protocol::stream_calls(Arc::default(), lines), len);
+        let kept = memory.bytes_current / i64::from(IDLE_STREAMS);
+        assert!(kept < 14_000, "{kept} bytes after an item of {len}");
+    }
+}
+
+#[test]
+fn a_stream_holds_the_future_of_its_handler_once() {
+    const SIZE: usize = 4000;
+    let large = async |sent, request, items| {
+        let state = [0_u8; SIZE];
+        let result = lines(sent, request, items).await;
+        black_box(&state);
+        result
+    };
+    let allocated =
+        |protocol| memory_of_idle_streams(protocol, 0).bytes_total / u64::from(IDLE_STREAMS);
+    let added = allocated(Protocol::stream_calls(Arc::default(), large))
+        - allocated(Protocol::stream_calls(Arc::default(), lines));
+    assert!(added < 3 * SIZE as u64 / 2, "{added} bytes");
+}
+
+const IDLE_STREAMS: u32 = 50;

@@ -176,7 +176,12 @@ impl<T, E> Items<T, E> {
             self.request = Some(request);
         }
         let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
-        let reply = ready!(poll_reply(stream, &mut self.buffer, cx));
+        let reply = poll_reply(stream, &mut self.buffer, cx);
+        // Most streams wait most of the time, and each would keep room for its longest item.
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
+        let reply = ready!(reply);
         let request = self.request.take();
         let last = match reply {
             Ok(Some(reply)) => match decode_reply(reply, 1 + MAX_ITEM, self.decode) {

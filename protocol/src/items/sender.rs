@@ -1,6 +1,6 @@
 //! The handler's side of a call whose reply is a stream of items.
 
-use std::{fmt, io, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
+use std::{fmt, io, marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_codec::LimitedCodec;
@@ -246,8 +246,9 @@ where
             Ok(request) => request,
             Err(cause) => return Some(refusal(Status::InvalidRequest, &cause)),
         };
-        let (handling, mut marks) = Marks::start(caller, || handler(request, items));
-        let error = marks.run(pin!(handling)).await.err()?;
+        // Boxed, since this future would have room for it in each place to which it is moved.
+        let (mut handling, mut marks) = Marks::start(caller, || Box::pin(handler(request, items)));
+        let error = marks.run(handling.as_mut()).await.err()?;
         let repetition = Repetition::Harmful(C::NAME);
         Some(match error {
             CallError::Failed(error) => {

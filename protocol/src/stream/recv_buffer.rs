@@ -1,6 +1,9 @@
 //! The bytes of a stream that have arrived and were not read yet. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem::take,
+};
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -10,7 +13,7 @@ use crate::wire::{Ack, Data};
 #[derive(Debug)]
 pub(crate) struct RecvBuffer {
     /// The bytes from `read` to `received`. Short pieces are gathered in `tail`, since each would keep
-    /// the whole frame in which it arrived.
+    /// the whole frame in which it arrived. Its memory goes with its bytes, so an idle stream keeps none.
     ready: VecDeque<Bytes>,
     tail: BytesMut,
     /// Pieces behind a gap, by offset, and their length.
@@ -86,7 +89,7 @@ impl RecvBuffer {
     /// Takes up to `max` bytes; none if none are there.
     pub(crate) fn read(&mut self, max: usize) -> Bytes {
         if self.ready.is_empty() && !self.tail.is_empty() {
-            self.ready.push_back(self.tail.split().freeze());
+            self.ready.push_back(take(&mut self.tail).freeze());
         }
         let Some(first) = self.ready.front_mut() else { return Bytes::new() };
         let bytes = first.split_to(max.min(first.len()));
@@ -163,7 +166,7 @@ impl RecvBuffer {
             return self.tail.extend_from_slice(&bytes);
         }
         if !self.tail.is_empty() {
-            self.ready.push_back(self.tail.split().freeze());
+            self.ready.push_back(take(&mut self.tail).freeze());
         }
         self.ready.push_back(bytes);
     }
