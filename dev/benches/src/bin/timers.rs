@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use bytes::Bytes;
 use rumormill::{
     Call, Never, Node, Placement, Secret, StreamCall,
     shards::{Entry, ShardClient},
@@ -43,12 +44,13 @@ impl Call for Set {
     type Error = Never;
 }
 
+/// Asks for an item of so many bytes at each change.
 #[derive(Serialize, Deserialize)]
-struct Watch;
+struct Watch(u32);
 
 impl StreamCall for Watch {
     const NAME: &str = "watch/1";
-    type Item = ();
+    type Item = Bytes;
     type Error = Never;
 }
 
@@ -86,10 +88,16 @@ async fn print_tables(scale: u32) -> Outcome {
         print_row(&pairs.push_mut(Pair::start().await?).fire(count).await?)?;
     }
     print_head(
-        "watchers | keys | until all of a key have a change, µs | ÷ a call | bytes for one",
+        "watchers | keys | item, bytes | until all of a key have a change, µs | ÷ a call | bytes for one",
     )?;
-    for (count, keys) in [(scale, scale), (10 * scale, 10 * scale), (scale, 1), (10 * scale, 1)] {
-        print_row(&pairs.push_mut(Pair::start().await?).watch(count, keys).await?)?;
+    for (count, keys, len) in [
+        (scale, scale, 0),
+        (scale, scale, 100_000),
+        (10 * scale, 10 * scale, 0),
+        (scale, 1, 0),
+        (10 * scale, 1, 0),
+    ] {
+        print_row(&pairs.push_mut(Pair::start().await?).watch(count, keys, len).await?)?;
     }
     Ok(())
 }
@@ -140,21 +148,22 @@ impl Pair {
         Ok(format!("{} | {usual} | {rare} | {ratio} | {cpu} | {bytes}", grouped(count.into())))
     }
 
-    /// Opens streams, and changes one key after the other.
-    async fn watch(&mut self, count: u32, keys: u32) -> Outcome<String> {
+    /// Opens streams, and changes one key after the other, each at least once.
+    async fn watch(&mut self, count: u32, keys: u32, len: u32) -> Outcome<String> {
         let resident = Usage::of(process::id())?.resident;
         let (arrivals, mut arrived) = mpsc::channel(count as usize);
         for watcher in 0..count {
-            let mut items = self.rooms.call_stream((watcher % keys).to_string(), Watch).await?;
+            let key = (watcher % keys).to_string();
+            let mut items = self.rooms.call_stream(key, Watch(len)).await?;
             let arrivals = arrivals.clone();
             self.tasks.spawn(async move {
-                while let Some(Ok(())) = items.next().await {
+                while items.next().await.is_some_and(|item| item.is_ok()) {
                     arrivals.send(()).await.unwrap_or_default();
                 }
             });
         }
         let mut times = Vec::new();
-        for round in 0..ROUNDS.min(count) {
+        for round in 0..ROUNDS.clamp(keys, count) {
             let began = Instant::now();
             let call =
                 tokio::spawn(self.rooms.call((round % keys).to_string(), Set(None)).into_future());
@@ -165,9 +174,9 @@ impl Pair {
             call.await??;
         }
         let (time, bytes) = (median(times), bytes_since(resident, count)?);
-        let [count, keys] = [count, keys].map(|number| grouped(number.into()));
+        let [count, keys, len] = [count, keys, len].map(|number| grouped(number.into()));
         let ratio = decimal(time / self.call_time);
-        Ok(format!("{count} | {keys} | {} | {ratio} | {bytes}", two_digits(time)))
+        Ok(format!("{count} | {keys} | {len} | {} | {ratio} | {bytes}", two_digits(time)))
     }
 }
 
@@ -178,11 +187,11 @@ fn hold(node: &Node, lateness: Arc<Mutex<Vec<f64>>>) -> Outcome {
         room.changes.send_replace(());
         Ok(())
     })?;
-    rooms.serve_stream(async |room, Watch, items| {
+    rooms.serve_stream(async |room, Watch(len), items| {
         let mut changes = room.changes.subscribe();
         drop(room);
         while changes.changed().await.is_ok() {
-            items.send(&()).await?;
+            items.send(&vec![1; len as usize].into()).await?;
         }
         Ok(())
     })?;
