@@ -10,6 +10,7 @@ mod degraded;
 mod event_stream;
 mod exclusion;
 mod gap_log;
+pub(crate) mod handlers;
 mod incidents;
 mod member_list;
 mod outputs;
@@ -17,7 +18,6 @@ mod peers;
 mod publish_queue;
 mod reachability;
 mod rumor_channel;
-mod search;
 mod sources;
 mod subscriber_queue;
 pub(crate) mod subscription;
@@ -56,11 +56,11 @@ use crate::{
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
+        handlers::Handlers,
         member_list::MemberList,
         peers::FormerMembers,
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
-        search::SearchInbox,
         sources::{Sources, Work, when_woken},
     },
     ordered_watch,
@@ -99,7 +99,7 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
-    search_inbox: Arc<SearchInbox>,
+    handlers: Arc<Handlers>,
     detects_crashes: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -249,12 +249,12 @@ impl Gossip {
             degraded: Arc::default(),
             reachability: Reachability::default(),
             relay,
-            search_inbox: Arc::default(),
+            handlers: Arc::default(),
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
         let degraded = Arc::clone(&driver.degraded);
-        let search_inbox = Arc::clone(&driver.search_inbox);
+        let handlers = Arc::clone(&driver.handlers);
         let [control, gossip] = inboxes;
         let crash_checks = CrashChecks::new(endpoint.clone(), detects_crashes.clone());
         let sources =
@@ -281,7 +281,7 @@ impl Gossip {
             unsent,
             degraded,
             relay: relay_handle,
-            search_inbox,
+            handlers,
             detects_crashes,
             task,
         })
@@ -547,7 +547,7 @@ struct Driver {
     degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
     relay: Relay,
-    search_inbox: Arc<SearchInbox>,
+    handlers: Arc<Handlers>,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
 }
 
@@ -656,7 +656,7 @@ impl Driver {
             if is_tree_message(&message.bytes) {
                 self.receive_broadcast(message.from, message.bytes, rng);
             } else if let Some(message) = self.relay.take(message)
-                && let Some(Message { from, bytes, .. }) = self.search_inbox.take(message)
+                && let Some(Message { from, bytes, .. }) = self.handlers.take(message)
             {
                 return Work::Input(Input::Received { from, bytes });
             }
