@@ -24,6 +24,15 @@ impl Gossip {
         (self.own_member.clone(), self.members.unordered())
     }
 
+    /// Returns a future that ends at the first change of the members after this call, with false if the membership has
+    /// ended. Unlike the receivers of [`watch_records`](Self::watch_records), such futures wake in a repeatable order.
+    #[doc(hidden)]
+    pub fn members_changed(&self) -> impl Future<Output = bool> + use<> {
+        let mut members = self.members.clone();
+        drop(members.borrow_and_update());
+        async move { members.changed().await.is_ok() }
+    }
+
     /// Returns a receiver of which members this node reaches while most are silent.
     #[doc(hidden)]
     pub fn watch_reach(&self) -> watch::Receiver<Reach> {

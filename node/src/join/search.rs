@@ -124,9 +124,10 @@ impl ClusterSearch {
 
     /// Asks members until the node has its cluster, or has left.
     pub(crate) async fn run(self: Arc<Self>) {
-        let (_, mut members) = self.gossip.watch_records();
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
-        while let Some(due) = self.update(|rules| rules.take_due(Instant::now())) {
+        loop {
+            let changed = self.gossip.members_changed();
+            let Some(due) = self.update(|rules| rules.take_due(Instant::now())) else { return };
             due.asks.into_iter().for_each(|node| self.send(node, &Message::Question));
             if let Some(node) = due.exchange {
                 debug!(%node, "a member of the cluster knows further members; exchanging state");
@@ -141,7 +142,7 @@ impl ClusterSearch {
             tokio::select! {
                 biased;
                 () = self.ended() => return,
-                changed = members.changed() => if changed.is_err() { return },
+                is_running = changed => if !is_running { return },
                 () = sleep_until(due.next) => (),
             }
         }
