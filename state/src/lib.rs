@@ -44,6 +44,7 @@ mod error;
 mod driver;
 mod exchange;
 mod followed;
+mod gossip_exchange;
 mod key_watches;
 mod observer;
 mod pages;
