@@ -48,6 +48,32 @@ async fn tags_arrive_under_loss_even_if_no_program_asks_for_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lost_datagrams_with_the_tags_of_a_joiner_do_not_wait_for_repair() {
+    let mut cluster = Cluster::new(shifted(3)).with_transports(Transports::Both);
+    let mut nodes = start(&mut cluster, 16, tagged).await;
+    pause(200 * SECOND).await;
+    let link = Link { latency: SECOND / 1000, ..Link::default() };
+    let late = cluster.builder("late", Admission::Open).unwrap();
+    let late = tagged(late).start().await.unwrap();
+    // The earlier members lose what they send each other, but only for a moment.
+    let set_loss = |loss| {
+        for (from, to) in (0..16).flat_map(|from| (0..16).map(move |to| (from, to))) {
+            cluster.network().set_link(
+                &format!("n{from}"),
+                &format!("n{to}"),
+                Link { loss, ..link },
+            );
+        }
+    };
+    set_loss(1.0);
+    late.operator().join(&nodes[0].addresses().pop().unwrap()).await.unwrap();
+    nodes.push(late);
+    pause(SECOND / 10).await;
+    set_loss(0.0);
+    wait_for_tags(&nodes, "worker", SECOND / 2).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_among_neighbors_does_not_wait_for_dials() {
     let mut cluster = Cluster::new(shifted(5)).with_transports(Transports::Both);
     let nodes = start(&mut cluster, 16, tagged).await;

@@ -556,7 +556,7 @@ impl Driver {
             (Step::Sum | Step::Versions | Step::Fetch, _) | (_, Route::Stream) => {
                 Some(Kind::Request)
             }
-            // The datagram is faster than the dial, which in turn is faster than the timeout after a loss.
+            // The datagram is faster than the dial. Changes may keep coming, and then need the window of a stream.
             (Step::Push(_), Route::Packets) => {
                 return tokio::select! {
                     biased;

@@ -1,8 +1,8 @@
 //! A short request and its reply over the conns of gossip.
 //!
 //! A call needs a bulk stream, whose dial costs far more than a short message. Gossip has conns to the neighbors and
-//! to the next members of the ring anyway. It promises no delivery, so a request without a reply is repeated as a
-//! call, and handlers have to be idempotent.
+//! to the next members of the ring anyway. It promises no delivery, so a request in a datagram is retransmitted,
+//! and one that stays without a reply is repeated as a call. Handlers have to be idempotent.
 
 use std::{
     collections::BTreeMap,
@@ -11,13 +11,14 @@ use std::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use rumormill_endpoint::{Class, Endpoint, Features, SendError, flow::Flow};
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::NodeId;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::timeout};
 use tracing::debug;
 
 use crate::{
@@ -41,7 +42,7 @@ pub(crate) enum Route {
     Calls,
     /// The stream of gossip.
     Stream,
-    /// Datagrams, which are not retransmitted.
+    /// Datagrams, which the endpoint does not retransmit.
     Packets,
     None,
     /// The member is not known to have the feature.
@@ -74,10 +75,19 @@ impl GossipExchange {
     /// Sends a request, and waits for its reply without a deadline; `None` if it was not queued. Cancel-safe.
     pub(crate) async fn request(&self, to: NodeId, kind: Kind, body: &[u8]) -> Option<Bytes> {
         let id = self.next_id.fetch_add(1, Relaxed);
-        let (sender, reply) = oneshot::channel();
+        let (sender, mut reply) = oneshot::channel();
         self.open.lock().insert((to, id), sender);
         let _guard = DropGuard::new((), |()| drop(self.open.lock().remove(&(to, id))));
-        self.send(to, Envelope { kind, id, body }).ok()?;
+        let round_trip = self.endpoint.upgrade()?.peer_report(to).min_round_trip();
+        let mut wait = round_trip.unwrap_or_default() + MIN_RETRANSMIT_TIMEOUT;
+        // A lost push holds up all members behind its receiver, so it is sent again as soon as TCP would.
+        while self.send(to, Envelope { kind, id, body }).ok()? == Route::Packets {
+            if let Ok(reply) = timeout(wait, &mut reply).await {
+                return reply.ok();
+            }
+            debug!(%to, ?kind, ?wait, "retransmitting a request");
+            wait *= 2;
+        }
         reply.await.ok()
     }
 
@@ -97,16 +107,17 @@ impl GossipExchange {
     }
 
     /// Without a conn, this dials the stream of gossip. The receiver is then mostly a new successor, to which the
-    /// detection of crashes needs that stream, too.
-    fn send(&self, to: NodeId, envelope: Envelope<'_>) -> Result<(), SendError> {
+    /// detection of crashes needs that stream, too. Returns the route that the message takes.
+    fn send(&self, to: NodeId, envelope: Envelope<'_>) -> Result<Route, SendError> {
         let endpoint = self.endpoint.upgrade().ok_or(SendError::Closed)?;
-        let sent = if gossip_route(&endpoint, to) == Route::Packets {
+        let route = gossip_route(&endpoint, to);
+        let sent = if route == Route::Packets {
             // The endpoint moves it to the stream if it does not fit a packet.
             endpoint.send(to, Class::Gossip, envelope.encode())
         } else {
             endpoint.send_in_flow(to, Flow::DEFAULT, envelope.encode(), None)
         };
-        sent.inspect_err(
+        sent.map(|()| route).inspect_err(
             |error| debug!(%to, kind = ?envelope.kind, %error, "a message was not queued"),
         )
     }
@@ -132,3 +143,6 @@ fn gossip_route(endpoint: &Endpoint, to: NodeId) -> Route {
         Route::None
     }
 }
+
+/// How much longer than a round trip a datagram waits for its reply. Linux waits as long before it retransmits in TCP.
+const MIN_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);

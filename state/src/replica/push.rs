@@ -4,8 +4,8 @@
 //! on its way to a receiver, later versions wait, and only the latest of them is sent.
 //!
 //! The short state with which a node joins is *announced*: it takes the conns that are open instead of those to the
-//! children. That includes datagrams. A member that misses it knows from the joiner's record that a state is missing,
-//! and asks for it. Nothing would show it a lost change, so a change never relies on a datagram alone.
+//! children. That includes datagrams, which have no congestion control. A node joins only once, but its state can
+//! change all the time, so changes open streams to the children.
 
 use std::{cmp::Ordering, collections::btree_map::Entry, mem, time::Duration};
 
