@@ -10,7 +10,6 @@ mod degraded;
 mod event_stream;
 mod exclusion;
 mod gap_log;
-pub(crate) mod handlers;
 mod incidents;
 mod member_list;
 mod outputs;
@@ -18,6 +17,7 @@ mod peers;
 mod publish_queue;
 mod reachability;
 mod rumor_channel;
+mod search;
 mod sources;
 mod subscriber_queue;
 pub(crate) mod subscription;
@@ -56,11 +56,11 @@ use crate::{
     driver::{
         broadcast_request::{BroadcastRequest, Broadcasts},
         crash_checks::CrashChecks,
-        handlers::Handlers,
         member_list::MemberList,
         peers::FormerMembers,
         reachability::Reachability,
         rumor_channel::{RumorChannel, RumorSender},
+        search::SearchInbox,
         sources::{Sources, Work, when_woken},
     },
     ordered_watch,
@@ -99,7 +99,7 @@ pub struct Gossip {
     unsent: Arc<AtomicU64>,
     degraded: Arc<degraded::Degraded>,
     relay: RelayHandle,
-    handlers: Arc<Handlers>,
+    search_inbox: Arc<SearchInbox>,
     detects_crashes: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -249,12 +249,12 @@ impl Gossip {
             degraded: Arc::default(),
             reachability: Reachability::default(),
             relay,
-            handlers: Arc::default(),
+            search_inbox: Arc::default(),
             leave_reply: None,
         };
         let topics = Arc::clone(&driver.broadcasts.hub);
         let degraded = Arc::clone(&driver.degraded);
-        let handlers = Arc::clone(&driver.handlers);
+        let search_inbox = Arc::clone(&driver.search_inbox);
         let [control, gossip] = inboxes;
         let crash_checks = CrashChecks::new(endpoint.clone(), detects_crashes.clone());
         let sources =
@@ -281,7 +281,7 @@ impl Gossip {
             unsent,
             degraded,
             relay: relay_handle,
-            handlers,
+            search_inbox,
             detects_crashes,
             task,
         })
@@ -547,7 +547,7 @@ struct Driver {
     degraded: Arc<degraded::Degraded>,
     reachability: Reachability,
     relay: Relay,
-    handlers: Arc<Handlers>,
+    search_inbox: Arc<SearchInbox>,
     leave_reply: Option<oneshot::Sender<LeaveReport>>,
 }
 
@@ -656,7 +656,7 @@ impl Driver {
             if is_tree_message(&message.bytes) {
                 self.receive_broadcast(message.from, message.bytes, rng);
             } else if let Some(message) = self.relay.take(message)
-                && let Some(Message { from, bytes, .. }) = self.handlers.take(message)
+                && let Some(Message { from, bytes, .. }) = self.search_inbox.take(message)
             {
                 return Work::Input(Input::Received { from, bytes });
             }

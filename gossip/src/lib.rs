@@ -134,7 +134,7 @@ pub use self::{
     broadcast::tree::{children::choose_children, wire::recode_tree_message},
     conns::Conns,
     detector::reach::Reach,
-    driver::{handlers::STATE_FORMAT, zone::ZoneSetter},
+    driver::zone::ZoneSetter,
     encoding::{Malformed, pack_broker, pack_features, unpack, unpack_broker, unpack_features},
     members::member::Member,
     message::MAX_MESSAGE,

@@ -26,7 +26,6 @@ mod full_records;
 mod host_layouts;
 mod identity;
 mod incidents;
-mod joiner_tags;
 mod joining;
 mod keepalive;
 mod key_watches;

@@ -341,7 +341,7 @@ impl ClusterState {
 
     /// The counters at this moment.
     pub fn stats(&self) -> Stats {
-        self.driver.stats()
+        self.driver.peek(|replica| replica.stats())
     }
 
     /// As [`watch_members`](Self::watch_members), but asks no member for its state.

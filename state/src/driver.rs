@@ -22,7 +22,7 @@ use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, watch},
     task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until},
 };
@@ -30,12 +30,11 @@ use tracing::{Instrument, Span, debug, debug_span, trace};
 
 use crate::{
     exchange::{Callee, Exchange, MAX_SHORT},
-    gossip_exchange::{GossipExchange, Route},
     key_watches::KeyWatches,
-    replica::{Call, Replica, Stats, Step},
+    replica::{Call, Replica, Step},
     signal::Signal,
-    view::{Member, View},
-    wire::{Envelope, Kind, Message, PURPOSE},
+    view::View,
+    wire::{Message, PURPOSE},
 };
 
 /// What the driver's task and the handles share.
@@ -55,8 +54,6 @@ pub(crate) struct Driver {
     exchange: Exchange,
     /// For the messages of large states.
     large_exchange: Exchange,
-    /// For short messages to members to which calls would need a dial.
-    gossip_exchange: GossipExchange,
     locked: Mutex<Locked>,
     /// It is locked after the replica.
     pub(crate) key_watches: Mutex<KeyWatches>,
@@ -65,8 +62,6 @@ pub(crate) struct Driver {
     pub(crate) has_cluster: watch::Receiver<bool>,
     pub(crate) started: Instant,
     view_changes: AtomicU64,
-    /// The envelopes that could not be decoded.
-    malformed: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
     pub(crate) is_leaving: AtomicBool,
     /// Whether the leave has begun to deliver the last changes. Later ones might not arrive.
@@ -111,14 +106,6 @@ struct Membership {
     degraded: watch::Receiver<Vec<NodeId>>,
 }
 
-/// A request that has arrived as a message of gossip.
-struct Request {
-    from: NodeId,
-    kind: Kind,
-    id: u64,
-    body: Bytes,
-}
-
 type Calls = JoinSet<(Call, Result<Bytes, ErrorKind>)>;
 
 impl Driver {
@@ -154,7 +141,6 @@ impl Driver {
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
                 .with_max_streams(MAX_LARGE_STREAMS),
-            gossip_exchange: GossipExchange::new(endpoint),
             locked: Mutex::new(Locked {
                 replica,
                 is_active: false,
@@ -165,7 +151,6 @@ impl Driver {
             has_cluster,
             started: Instant::now(),
             view_changes: AtomicU64::new(0),
-            malformed: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
             refuses_changes: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -182,13 +167,7 @@ impl Driver {
             exchange
                 .serve(protocols, move |from, request| weak.upgrade()?.on_request(from, request))?;
         }
-        let (sender, requests) = mpsc::channel(MAX_REQUESTS);
-        let weak = Arc::downgrade(&driver);
-        gossip.set_state_handler(Box::new(move |from, bytes| {
-            weak.upgrade().into_iter().for_each(|driver| driver.on_envelope(from, bytes, &sender));
-        }));
-        let run = driver.clone().run(membership, requests);
-        tokio::spawn(boxed(run.instrument(driver.span.clone())));
+        tokio::spawn(boxed(driver.clone().run(membership).instrument(driver.span.clone())));
         Ok(driver)
     }
 
@@ -206,11 +185,6 @@ impl Driver {
     /// Reads the replica as it is, which does not count as a use.
     pub(crate) fn peek<T>(&self, read: impl FnOnce(&Replica) -> T) -> T {
         read(&self.locked.lock().replica)
-    }
-
-    pub(crate) fn stats(&self) -> Stats {
-        let stats = self.peek(Replica::stats);
-        Stats { malformed: stats.malformed + self.malformed.load(SeqCst), ..stats }
     }
 
     /// Returns the present view, and asks members for their states from now on.
@@ -395,47 +369,15 @@ impl Driver {
     }
 
     fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {
-        self.handle(request, |replica, now, request| replica.on_request(now, from, request))
-    }
-
-    /// Decodes a request, and encodes the reply of `handler`.
-    fn handle(
-        &self,
-        request: Bytes,
-        handler: impl FnOnce(&mut Replica, Duration, Message) -> Option<Message>,
-    ) -> Option<Bytes> {
         let request = Message::decode(request);
         let reply = self.with(|replica, now| {
-            let reply = request.and_then(|request| handler(replica, now, request));
+            let reply = request.and_then(|request| replica.on_request(now, from, request));
             if reply.is_none() {
                 replica.count_malformed();
             }
             reply
         });
         reply.as_ref().map(Message::encode)
-    }
-
-    /// Runs in the task of gossip, which must not wait for the lock of the replica.
-    fn on_envelope(&self, from: NodeId, bytes: &[u8], requests: &mpsc::Sender<Request>) {
-        let Some(Envelope { kind, id, body }) = Envelope::decode(bytes) else {
-            self.malformed.fetch_add(1, SeqCst);
-            return debug!(%from, len = bytes.len(), "dropped a malformed message about states");
-        };
-        let body = Bytes::copy_from_slice(body);
-        if kind == Kind::Reply {
-            self.gossip_exchange.on_reply(from, id, body);
-        } else if requests.try_send(Request { from, kind, id, body }).is_err() {
-            debug!(%from, "dropped a request about states, which its sender repeats as a call");
-        }
-    }
-
-    fn serve(&self, Request { from, kind, id, body }: Request) {
-        let reply = if kind == Kind::Announcement {
-            self.handle(body, |replica, now, push| replica.on_announcement(now, from, push))
-        } else {
-            self.on_request(from, body)
-        };
-        reply.into_iter().for_each(|reply| self.gossip_exchange.reply(from, id, reply));
     }
 
     fn on_reply(&self, call: Call, reply: Result<Bytes, ErrorKind>) {
@@ -452,11 +394,7 @@ impl Driver {
         });
     }
 
-    async fn run(
-        self: Arc<Self>,
-        mut membership: Membership,
-        mut requests: mpsc::Receiver<Request>,
-    ) {
+    async fn run(self: Arc<Self>, mut membership: Membership) {
         let mut calls = Calls::new();
         let mut has_cluster = self.has_cluster.clone();
         let mut is_joining = true;
@@ -475,7 +413,6 @@ impl Driver {
                     is_joining = false;
                     self.changed.notify();
                 }
-                Some(request) = requests.recv() => self.serve(request),
                 () = sleep_until_some(deadline) => (),
             }
         }
@@ -491,7 +428,7 @@ impl Driver {
             if let (1.., age) = self.exchange.arriving() {
                 replica.defer_round(now, now.saturating_sub(age));
             }
-            replica.wake(now, &|node| self.gossip_exchange.route(node).into());
+            replica.wake(now);
             for (call, request) in replica.take_calls() {
                 let is_forward = matches!(call.step, Step::Push(push) if push.origin != self.node);
                 if is_forward && calls.len() >= MAX_CALLS {
@@ -533,70 +470,7 @@ impl Driver {
         if is_long {
             self.exchange.transfer(to, request).await
         } else {
-            self.request_short(call.step, to, request).await
-        }
-    }
-
-    /// Makes a request as a call, or over the conns of gossip if a call would need a dial.
-    async fn request_short(
-        &self,
-        step: Step,
-        to: Callee<'_>,
-        request: &[u8],
-    ) -> Result<Bytes, ErrorKind> {
-        let call = self.exchange.request(to, request);
-        let route = self.gossip_exchange.route(to.node);
-        let kind = match (step, route) {
-            (_, Route::Unsupported) => None,
-            _ if request.len() > MAX_SHORT => None,
-            (Step::Push(push), _) if !push.fits_packet() => None,
-            // Even beside a conn for calls, since the receiver of a call would dial its children.
-            (Step::Push(push), _) if push.is_announcement => Some(Kind::Announcement),
-            (_, Route::Calls) => None,
-            (Step::Sum | Step::Versions | Step::Fetch, _) | (_, Route::Stream) => {
-                Some(Kind::Request)
-            }
-            // The datagram is faster than the dial. Changes may keep coming, and then need the window of a stream.
-            (Step::Push(_), Route::Packets) => {
-                return tokio::select! {
-                    biased;
-                    Some(reply) = self.gossip_exchange.request(to.node, Kind::Request, request) => Ok(reply),
-                    reply = call => reply,
-                };
-            }
-            _ => None,
-        };
-        let Some(kind) = kind else { return call.await };
-        match self.request_over_gossip(to, kind, request).await? {
-            Some(reply) if reply == Message::TooLong.encode() => {
-                self.exchange.transfer(to, request).await
-            }
-            Some(reply) => Ok(reply),
-            None => {
-                debug!(to = %to.node, ?step, ?route, "repeating a request as a call");
-                call.await
-            }
-        }
-    }
-
-    /// Makes a request over the conns of gossip. `None` means that a call has to follow.
-    async fn request_over_gossip(
-        &self,
-        to: Callee<'_>,
-        kind: Kind,
-        request: &[u8],
-    ) -> Result<Option<Bytes>, ErrorKind> {
-        // The endpoint ends a call if its member goes, but knows nothing of this request.
-        let epoch = || self.peek(|replica| replica.view().get(to.node).map(Member::epoch));
-        let before = epoch();
-        tokio::select! {
-            biased;
-            reply = self.gossip_exchange.request(to.node, kind, request) => Ok(reply),
-            () = self.changed.until(|| (epoch() != before).then_some(())) => Ok(None),
-            // A call to a member that is not reached would fail now, and the takeover must not come later.
-            () = sleep_until(Instant::now() + to.timeout) => {
-                if to.is_reached() { Ok(None) } else { Err(ErrorKind::Timeout) }
-            }
+            self.exchange.request(to, request).await
         }
     }
 
@@ -661,8 +535,6 @@ const MAX_INQUIRIES: usize = 64;
 const INQUIRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A full page of states is shorter.
 const MAX_MESSAGE: usize = 512 << 10;
-/// The requests from gossip that wait for the task. Further ones are dropped, and their senders make calls.
-const MAX_REQUESTS: usize = 256;
 /// The open calls, beyond which pushes for other members are dropped and counted. Repair has a few dozen
 /// at most, and the quota for signing bounds the pushes of this node.
 const MAX_CALLS: usize = 1024;

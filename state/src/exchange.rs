@@ -177,7 +177,7 @@ impl Callee<'_> {
         }
     }
 
-    pub(crate) fn is_reached(&self) -> bool {
+    fn is_reached(&self) -> bool {
         let status = self.endpoint.upgrade().and_then(|endpoint| endpoint.peer_status(self.node));
         status.is_some_and(|status| status.route.is_some() && !status.is_stalled)
     }

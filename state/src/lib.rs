@@ -44,7 +44,6 @@ mod error;
 mod driver;
 mod exchange;
 mod followed;
-mod gossip_exchange;
 mod key_watches;
 mod observer;
 mod pages;

@@ -3,7 +3,7 @@
 //! A member signs a *head*: its version and the hash of its whole state. A change is pushed over the tree
 //! of `ring.rs` as the head and an unsigned delta, and a receiver takes the result only if it has the
 //! hash. A key that is missing from the state is deleted, so there are no tombstones. Repair compares
-//! sums of heads with a connected member, and fetches what is missing. Beyond 56 KiB all that applies to a summary of
+//! sums of heads with a child, and fetches what is missing. Beyond 56 KiB all that applies to a summary of
 //! the state, and `pull.rs` brings the rest.
 
 mod degraded;
@@ -39,7 +39,7 @@ use crate::{
         repair::Repair,
         store::Store,
     },
-    ring::{Conn, Hop, Ring},
+    ring::{Hop, Ring},
     view::View,
     wire::{Changes, Digest, Head, MAX_PUSHED, Message, Version},
 };
@@ -85,11 +85,6 @@ pub(crate) struct Replica {
     open_pushes: BTreeMap<[NodeId; 3], OpenPushes>,
     /// Whether the first pushes of this node's state have ended.
     has_pushed_first: bool,
-    /// Whether this node has had another member.
-    has_joined: bool,
-    /// The joiners whose state the next [`wake`](Self::wake) passes on, each with its bound. The driver wakes the
-    /// replica after each announcement, so there are at most two: that one, and this node's own.
-    announcements: Vec<(NodeId, NodeId)>,
     signing_quota: RateUsage<Duration>,
     /// The warnings about states that do not arrive.
     warnings: RateUsage<Duration>,
@@ -148,8 +143,6 @@ pub(crate) struct Push {
     number: u64,
     hop: Hop,
     is_delta: bool,
-    /// Whether it has the state of a joiner, which takes the conns that are open.
-    pub(crate) is_announcement: bool,
     /// The bytes of the state, the delta and the changes that it carries.
     len: usize,
 }
@@ -158,10 +151,6 @@ impl Push {
     /// Whether it has to travel over a stream, so that its receiver sees it arrive.
     pub(crate) fn is_long(self) -> bool {
         !self.is_delta && self.len > entry::MAX_DELTA
-    }
-
-    pub(crate) fn fits_packet(self) -> bool {
-        self.len <= push::MAX_PACKET_STATE
     }
 }
 
@@ -179,8 +168,6 @@ impl Replica {
             own_pushes: BTreeMap::new(),
             open_pushes: BTreeMap::new(),
             has_pushed_first: false,
-            has_joined: false,
-            announcements: Vec::new(),
             signing_quota: RateUsage::default(),
             warnings: RateUsage::default(),
             is_wanted: false,
@@ -305,8 +292,7 @@ impl Replica {
 
     /// When [`wake`](Self::wake) has something to do.
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        let has_calls = !self.calls.is_empty() || !self.announcements.is_empty();
-        let calls = has_calls.then_some(Duration::ZERO);
+        let calls = (!self.calls.is_empty()).then_some(Duration::ZERO);
         // The wait from the start of the clock is the time at which the quota allows it.
         let signing =
             self.has_unsigned.then(|| self.signing_quota.wait(1, SIGNING_RATE, Duration::ZERO));
@@ -317,12 +303,11 @@ impl Replica {
             .min()
     }
 
-    pub(crate) fn wake(&mut self, now: Duration, conn: &impl Fn(NodeId) -> Conn) {
-        self.send_announcements(conn);
+    pub(crate) fn wake(&mut self, now: Duration) {
         self.sign_if_due(now);
         self.store.expire(now, |node| self.view.departed(node).is_some());
         if self.round_due().is_some_and(|due| due <= now) {
-            self.start_round(conn);
+            self.start_round();
         }
         if self.asks_due().is_some_and(|due| due <= now) {
             self.ask_members(now);

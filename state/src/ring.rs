@@ -5,9 +5,6 @@
 //! 12, 16, 32 … places after it, and each of them is responsible for the members up to the next one, its
 //! *bound*. Ranges never overlap, so each member gets one copy, after about 3 hops among 64 members and 5
 //! among 1,000.
-//!
-//! Each join moves these places, and a join is not worth the handshakes with new children. So for the state of a
-//! joiner, any member of a child's range to which a conn is open replaces that child.
 
 use std::mem;
 
@@ -32,15 +29,6 @@ pub(crate) struct Hop {
     pub(crate) bound: NodeId,
     /// How many members of the range have failed to take the push.
     takeovers: u8,
-}
-
-/// Whether a message to a member would cost a dial.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Conn {
-    Open,
-    Closed,
-    /// The member runs version 0.13, for which the conns of gossip are of no use.
-    CallsOnly,
 }
 
 /// The widest bound up to which one change was passed on, and how often that was done.
@@ -75,42 +63,17 @@ impl Ring {
     /// stands for the whole ring.
     pub(crate) fn children(&self, bound: NodeId) -> Vec<(NodeId, NodeId)> {
         let len = self.children.partition_point(|child| self.is_before(*child, bound));
-        with_bounds(&self.children[..len], bound)
-    }
-
-    /// Returns the members that are reached without a dial. Of those that only take calls, it returns the children.
-    pub(crate) fn connected(&self, conn: &impl Fn(NodeId) -> Conn) -> Vec<NodeId> {
-        self.members.iter().copied().filter(|member| self.is_connected(*member, conn)).collect()
+        let children = &self.children[..len];
+        let bounds = children.iter().skip(1).copied().chain([bound]);
+        children.iter().copied().zip(bounds).collect()
     }
 
     /// Returns the pushes that pass a change on to the members before `bound`. A suspected child gets the
     /// change, too, but the next member serves its range.
     pub(crate) fn hops(&self, bound: NodeId, view: &View) -> Vec<Hop> {
-        self.hops_to(self.children(bound), view)
-    }
-
-    /// Like [`hops`](Self::hops), over open conns. A range without one joins the range before it, so only the
-    /// successor may need a dial.
-    pub(crate) fn connected_hops(
-        &self,
-        bound: NodeId,
-        view: &View,
-        conn: &impl Fn(NodeId) -> Conn,
-    ) -> Vec<Hop> {
-        let index = |of| self.members.partition_point(|member| self.is_before(*member, of));
-        let is_usable =
-            |member: &NodeId| Some(*member) == self.successor() || self.is_connected(*member, conn);
-        let forwarder = |(child, bound)| {
-            self.members[index(child)..index(bound)].iter().copied().find(is_usable)
-        };
-        let forwarders: Vec<_> = self.children(bound).into_iter().filter_map(forwarder).collect();
-        self.hops_to(with_bounds(&forwarders, bound), view)
-    }
-
-    fn hops_to(&self, children: Vec<(NodeId, NodeId)>, view: &View) -> Vec<Hop> {
         let hop = |to, bound| Hop { to, bound, takeovers: 0 };
         let mut hops = Vec::new();
-        for (child, bound) in children {
+        for (child, bound) in self.children(bound) {
             let is_suspected = view.get(child).is_some_and(Member::is_suspected);
             match self.substitute(child, bound).filter(|_| is_suspected) {
                 Some(next) => hops.extend([hop(child, next), hop(next, bound)]),
@@ -131,14 +94,6 @@ impl Ring {
     fn substitute(&self, child: NodeId, bound: NodeId) -> Option<NodeId> {
         let next = self.members.partition_point(|member| !self.is_before(child, *member));
         self.members.get(next).copied().filter(|member| self.is_before(*member, bound))
-    }
-
-    fn is_connected(&self, member: NodeId, conn: &impl Fn(NodeId) -> Conn) -> bool {
-        match conn(member) {
-            Conn::Open => true,
-            Conn::Closed => false,
-            Conn::CallsOnly => self.children.contains(&member),
-        }
     }
 
     fn is_before(&self, a: NodeId, b: NodeId) -> bool {
@@ -180,12 +135,6 @@ pub(crate) fn id_after(mut node: NodeId) -> NodeId {
     node
 }
 
-/// Gives each of these members the next one as its bound, and the last one `bound`.
-fn with_bounds(members: &[NodeId], bound: NodeId) -> Vec<(NodeId, NodeId)> {
-    let bounds = members.iter().skip(1).copied().chain([bound]);
-    members.iter().copied().zip(bounds).collect()
-}
-
 /// How many further members of a range are tried. If they fail too, the sender is probably at fault.
 const MAX_TAKEOVERS: u8 = 6;
 /// How often a node passes one change on.
@@ -207,21 +156,6 @@ mod tests {
         let last = ring.hops(NodeId([0; 32]), &View::default()).pop();
         let tried = iter::successors(last, |hop| ring.takeover(*hop));
         assert!(tried.map(|hop| hop.to.0[0]).eq(48..=54));
-    }
-
-    #[test]
-    fn connected_members_replace_children_and_leave_no_member_out() {
-        let own = NodeId([0; 32]);
-        let conn = |member: NodeId| match member.0[0] {
-            2 | 9 | 10 | 40 => Conn::Open,
-            16..32 => Conn::CallsOnly,
-            _ => Conn::Closed,
-        };
-        let hops = ring().connected_hops(own, &View::default(), &conn);
-        let ranges: Vec<_> = hops.iter().map(|hop| (hop.to.0[0], hop.bound.0[0])).collect();
-        assert_eq!(ranges, [(1, 2), (2, 9), (9, 16), (16, 40), (40, 0)]);
-        let old = ring().connected_hops(own, &View::default(), &|_| Conn::CallsOnly);
-        assert_eq!(old, ring().hops(own, &View::default()));
     }
 
     #[test]

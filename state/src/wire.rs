@@ -1,16 +1,13 @@
 //! The messages by which states spread. docs/reference/wire.md specifies them, with test vectors.
 
-mod envelope;
 mod large;
 
 use bytes::{Buf, BufMut, Bytes};
-use rumormill_gossip::STATE_FORMAT;
 use rumormill_identity::{PublicKey, Purpose, SIGNATURE_LEN};
 use rumormill_transport_api::NodeId;
 
 use crate::member_state::{MAX_SMALL, MemberState, Readiness};
 
-pub(crate) use envelope::{Envelope, Kind};
 pub(crate) use large::{Changes, DIGEST_KEY, DIGEST_LEN, Digest, MAX_PUSHED};
 
 /// A request, or the reply to one.
@@ -246,10 +243,10 @@ impl Message {
     }
 }
 
-/// Decodes the input as a message, as a state and as an envelope, and encodes each again. It also applies the
-/// changes in the message. For the fuzzer.
+/// Decodes the input as a message and as a state, and encodes each again. It also applies the changes in
+/// the message. For the fuzzer.
 #[doc(hidden)]
-pub fn recode(input: &Bytes) -> [Option<Bytes>; 3] {
+pub fn recode(input: &Bytes) -> [Option<Bytes>; 2] {
     let message = Message::decode(input.clone());
     if let Some(Message::LargePush { changes, .. } | Message::Pulled { changes, .. }) = &message {
         let base = MemberState::default().edited(&[("a", Some(b"1")), ("key", Some(b""))]);
@@ -257,12 +254,7 @@ pub fn recode(input: &Bytes) -> [Option<Bytes>; 3] {
     }
     let state = MemberState::decode(input);
     state.as_ref().and_then(Digest::find);
-    let envelope = input.strip_prefix(&[STATE_FORMAT]).and_then(Envelope::decode);
-    [
-        message.as_ref().map(Message::encode),
-        state.map(|state| state.encoded().into()),
-        envelope.map(Envelope::encode),
-    ]
+    [message.as_ref().map(Message::encode), state.map(|state| state.encoded().into())]
 }
 
 /// Returns the range of a member: the first six bits of its id.
@@ -337,9 +329,6 @@ mod tests {
     use rumormill_identity::SecretKey;
 
     use super::*;
-    use crate::exchange::MAX_SHORT;
-
-    const PAGE: &str = include_str!("../../docs/reference/wire.md");
 
     #[test]
     fn the_page_has_a_vector_of_each_message() {
@@ -365,26 +354,6 @@ mod tests {
             ),
         ];
         assert_vectors(vectors);
-
-        let envelopes = [
-            ("request", Kind::Request, Message::Sum(head.fingerprint())),
-            ("announcement", Kind::Announcement, push(Contents::Whole(state.into()))),
-            ("reply", Kind::Reply, Message::Done),
-        ];
-        for (name, kind, message) in envelopes {
-            let body = message.encode();
-            let envelope = Envelope { kind, id: 9, body: &body };
-            let line = line(name, &envelope.encode());
-            assert!(PAGE.contains(line.trim_end()), "the page lacks:\n{line}");
-            assert_eq!(Envelope::decode(&envelope.encode()[1..]), Some(envelope));
-        }
-    }
-
-    #[test]
-    fn envelopes_are_bounded_and_whole() {
-        let is_valid = |kind, len| Envelope::decode(&[vec![kind], vec![0; len]].concat()).is_some();
-        assert!(is_valid(2, 8) && is_valid(0, 8 + MAX_SHORT));
-        assert!(!is_valid(3, 8) && !is_valid(0, 7) && !is_valid(0, 9 + MAX_SHORT));
     }
 
     #[test]
@@ -430,16 +399,12 @@ mod tests {
         wrong.iter().for_each(|bytes| assert_eq!(decode(bytes, bytes.len()), None, "{bytes:?}"));
     }
 
-    fn line(name: &str, bytes: &[u8]) -> String {
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("state {name}: {hex}\n")
-    }
-
     fn assert_vectors(vectors: impl IntoIterator<Item = (&'static str, Message)>) {
-        let mut missing = String::new();
+        let (page, mut missing) = (include_str!("../../docs/reference/wire.md"), String::new());
         for (name, message) in vectors {
-            let line = line(name, &message.encode());
-            missing.extend((!PAGE.contains(line.trim_end())).then_some(line));
+            let hex: String = message.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+            let line = format!("state {name}: {hex}\n");
+            missing.extend((!page.contains(line.trim_end())).then_some(line));
             assert_eq!(Message::decode(message.encode()), Some(message));
         }
         assert!(missing.is_empty(), "the page lacks:\n{missing}");

@@ -150,7 +150,6 @@ fn members_and_status_show_a_drain_and_what_has_arrived() {
     first.wait_for_ready(1);
     let drained = first.run(&["members", "--status", "draining"]).stdout;
     assert!(drained.len() == 2 && drained[1].starts_with("draining  node1"), "{drained:?}");
-    assert_eq!(second.run(&["send", "first", "hello"]).code, Some(0));
     let status = first.run(&["status"]).stdout;
     let messages = status.iter().find(|line| line.starts_with("messages")).unwrap();
     assert!(messages.contains(" received for messages") && !messages.contains(" 0 received"));

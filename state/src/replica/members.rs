@@ -109,8 +109,8 @@ impl Replica {
             }
             self.reconcile(now, node);
         }
-        if was_alone && self.ring.len() > 0 {
-            self.push_to_first_members();
+        if was_alone {
+            self.push_to_children(self.own, self.own);
         }
         if changed.iter().any(|node| self.view.get(*node).is_some()) {
             self.repair.schedule.on_change(now);

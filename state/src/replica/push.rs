@@ -2,16 +2,11 @@
 //!
 //! A long state is offered first, as an empty delta, and follows only if the receiver is behind. While much is
 //! on its way to a receiver, later versions wait, and only the latest of them is sent.
-//!
-//! The short state with which a node joins is *announced*: it takes the conns that are open instead of those to the
-//! children. That includes datagrams, which have no congestion control. A node joins only once, but its state can
-//! change all the time, so changes open streams to the children.
 
-use std::{cmp::Ordering, collections::btree_map::Entry, mem, time::Duration};
+use std::{cmp::Ordering, collections::btree_map::Entry, time::Duration};
 
 use bytes::Bytes;
 use rumormill_transport_api::NodeId;
-use tracing::debug;
 
 use crate::{
     exchange::MAX_SHORT,
@@ -21,7 +16,7 @@ use crate::{
         entry::{Held, MAX_DELTA},
         members::Relation,
     },
-    ring::{Conn, Hop},
+    ring::Hop,
     wire::{Changes, Contents, Head, Message, Version},
 };
 
@@ -65,86 +60,23 @@ impl Replica {
         changes: Option<&Changes>,
     ) -> Message {
         let origin = head.node;
-        self.receive(now, from, bound, head, contents, changes).unwrap_or_else(|| {
-            self.push_to_children(origin, bound);
-            Message::Done
-        })
-    }
-
-    /// Handles the push of a joiner's state, and returns its reply; `None` if the message is no push.
-    pub(crate) fn on_announcement(
-        &mut self,
-        now: Duration,
-        from: NodeId,
-        push: Message,
-    ) -> Option<Message> {
-        let Message::Push { bound, head, contents } = push else { return None };
-        let origin = head.node;
-        Some(self.receive(now, from, bound, head, contents, None).unwrap_or_else(|| {
-            self.announcements.push((origin, bound));
-            Message::Done
-        }))
-    }
-
-    /// Spreads the state that this node has signed while it was alone.
-    pub(super) fn push_to_first_members(&mut self) {
-        let is_short = |state: &MemberState| state.encoded_len() <= MAX_PACKET_STATE;
-        let fits = self.store.state(self.own).is_some_and(is_short)
-            && self.store.large(self.own).is_none();
-        // After an outage, members have an older state of this node, and would not notice a lost one.
-        let is_join = !mem::replace(&mut self.has_joined, true);
-        if is_join && fits {
-            debug!("announcing the state of this node");
-            self.announcements.push((self.own, self.own));
-        } else {
-            self.push_to_children(self.own, self.own);
-        }
-    }
-
-    pub(super) fn send_announcements(&mut self, conn: &impl Fn(NodeId) -> Conn) {
-        for (origin, bound) in mem::take(&mut self.announcements) {
-            let Some(entry) = self.store.get(origin) else { continue };
-            let number = entry.head.version.number;
-            for hop in self.ring.connected_hops(bound, &self.view, conn) {
-                self.send_push(
-                    Push { origin, number, hop, is_delta: false, is_announcement: true, len: 0 },
-                    None,
-                );
-            }
-        }
-    }
-
-    /// Takes a pushed version. Returns the reply to it, or `None` if it is to be passed on first.
-    fn receive(
-        &mut self,
-        now: Duration,
-        from: NodeId,
-        bound: NodeId,
-        head: Head,
-        contents: Contents,
-        changes: Option<&Changes>,
-    ) -> Option<Message> {
-        let origin = head.node;
         // Twice what an honest member signs.
         let mut quota = self.store.get(origin).map(|entry| entry.quota).unwrap_or_default();
         if !quota.try_take(1, ACCEPTED_RATE, now) {
             self.stats.over_quota += 1;
-            return Some(Message::Done);
+            return Message::Done;
         }
         match self.take(now, head.clone(), contents.clone()) {
             // Only genuine versions count, or any member could use up the quota of another.
             Ok(()) => self.store.get_mut(origin).into_iter().for_each(|entry| entry.quota = quota),
             Err(Refusal::Known) => (),
-            Err(Refusal::Behind) => return Some(self.on_behind(from, head, &contents)),
-            Err(Refusal::Forged | Refusal::Unwanted) => return Some(Message::Done),
+            Err(Refusal::Behind) => return self.on_behind(from, head, &contents),
+            Err(Refusal::Forged | Refusal::Unwanted) => return Message::Done,
         }
         if let Some(changes) = changes {
             self.take_pushed(now, origin, changes);
         }
-        // The known version is passed on even if repair has brought it first.
-        let entry = self.store.get_mut(origin).filter(|entry| entry.state().is_some());
-        let Some(entry) = entry else { return Some(Message::Declined) };
-        (!entry.forwarded.admit(&self.ring, bound)).then_some(Message::Done)
+        self.forward(origin, bound)
     }
 
     /// Checks a version of another member, and stores it.
@@ -181,10 +113,7 @@ impl Replica {
             return;
         };
         for hop in self.ring.hops(bound, &self.view) {
-            self.send_push(
-                Push { origin, number, hop, is_delta: true, is_announcement: false, len: 0 },
-                None,
-            );
+            self.send_push(Push { origin, number, hop, is_delta: true, len: 0 }, None);
         }
     }
 
@@ -197,14 +126,7 @@ impl Replica {
         };
         let number = entry.head.version.number;
         self.send_push(
-            Push {
-                origin,
-                number,
-                hop: Hop::only(to),
-                is_delta: true,
-                is_announcement: false,
-                len: 0,
-            },
+            Push { origin, number, hop: Hop::only(to), is_delta: true, len: 0 },
             Some(since),
         );
         true
@@ -320,6 +242,16 @@ impl Replica {
         }
     }
 
+    /// Passes the known version on, even if repair has brought it first.
+    fn forward(&mut self, origin: NodeId, bound: NodeId) -> Message {
+        let entry = self.store.get_mut(origin).filter(|entry| entry.state().is_some());
+        let Some(entry) = entry else { return Message::Declined };
+        if entry.forwarded.admit(&self.ring, bound) {
+            self.push_to_children(origin, bound);
+        }
+        Message::Done
+    }
+
     /// Refuses what can be refused without the check of a signature.
     fn check_version(&mut self, head: &Head) -> Result<(), Refusal> {
         let relation = self.relation(head);
@@ -348,7 +280,5 @@ fn key(push: Push) -> [NodeId; 3] {
     [push.origin, push.hop.to, push.hop.bound]
 }
 
-/// The longest state or delta that fits a packet of 1,200 bytes with its head. A longer one is pushed by calls.
-pub(super) const MAX_PACKET_STATE: usize = 800;
 /// About the bytes of a push without its contents.
 const PUSH_OVERHEAD: usize = 256;

@@ -1,6 +1,6 @@
 //! Brings what pushes have missed.
 //!
-//! A round sends a connected member the sum of all heads. If that differs, the two compare the sums of 64 ranges,
+//! A round sends a child the sum of all heads. If that differs, the two compare the sums of 64 ranges,
 //! and then the versions in the ranges that differ. A node that holds no state and misses none starts no
 //! round. It is brought up to date by the member before it in the ring, which starts a round whenever it has a
 //! new successor. No request covers a state that is on its way already.
@@ -22,7 +22,6 @@ use super::{
 };
 use crate::{
     exchange::MAX_SHORT,
-    ring::Conn,
     schedule::{MAX_INTERVAL, MIN_INTERVAL, Schedule},
     wire::{Contents, Head, MAX_STATES, MAX_VERSIONS, Message, RANGES, Version, range_of},
 };
@@ -88,19 +87,18 @@ impl Replica {
         self.repair.deferred_until = latest.min(now + DEFERRAL);
     }
 
-    pub(super) fn start_round(&mut self, conn: &impl Fn(NodeId) -> Conn) {
+    pub(super) fn start_round(&mut self) {
         let successor = self.successor();
         let is_new = std::mem::replace(&mut self.repair.successor, successor) != successor;
+        // Children only, since this node has conns to them already.
+        let mut children = self.ring.children(self.own);
+        let is_suspected = |node| self.view.get(node).is_some_and(crate::Member::is_suspected);
+        if !is_new && children.iter().any(|(child, _)| !is_suspected(*child)) {
+            children.retain(|(child, _)| !is_suspected(*child));
+        }
+        let child = if is_new { children.first() } else { children.choose(&mut self.rng) };
         let partner = self.repair.partner.take_if(|_| !is_new);
-        let partner = partner.or_else(|| {
-            if is_new {
-                return None;
-            }
-            let mut members = self.ring.connected(conn);
-            members.retain(|node| !self.view.get(*node).is_some_and(crate::Member::is_suspected));
-            members.choose(&mut self.rng).copied()
-        });
-        if let Some(to) = partner.or_else(|| self.ring.successor()) {
+        if let Some(to) = partner.or_else(|| Some(child?.0)) {
             self.send_sum(to);
         }
     }

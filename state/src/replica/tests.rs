@@ -15,7 +15,6 @@ use super::{Call, Replica, store::Store};
 use crate::{
     edit::Edit,
     member_state::{MAX_SMALL, MemberState, Readiness},
-    ring::Conn,
     wire::{Contents, Head, Message, PURPOSE, Version},
 };
 
@@ -147,7 +146,7 @@ impl Network {
     }
 
     fn wake(&mut self, from: usize) {
-        self.nodes[from].wake(self.now, &|_| Conn::CallsOnly);
+        self.nodes[from].wake(self.now);
         for (call, message) in self.nodes[from].take_calls() {
             let is_busy = self.busy.iter().any(|at| *at == from || self.id(*at) == call.to);
             let message = match message {
