@@ -272,7 +272,10 @@ fn poll_reply(
         if let Some(reply) = item::take(buffer).map_err(|Malformed| ErrorKind::InvalidReply)? {
             return Poll::Ready(Ok(Some(reply)));
         }
-        buffer.reserve(MIN_READ);
+        // The first read of an item has little room, since a stream that waits would allocate for nothing.
+        if !buffer.is_empty() {
+            buffer.reserve(MIN_READ);
+        }
         // Cancel-safe: bytes land in the buffer or nowhere.
         match ready!(pin!(stream.read_buf(buffer)).poll(cx)) {
             Ok(0) if buffer.is_empty() => return Poll::Ready(Ok(None)),
