@@ -26,7 +26,10 @@ fn ping_starts_a_server_that_ends_with_it() {
 fn a_program_that_prints_text_is_quoted() {
     let ping = run(&["ping", &started("serve --help"), "-c", "1"]);
     assert_eq!(ping.code, Some(1), "{ping:?}");
-    assert!(ping.stderr.contains("it wrote text instead of messages: 'Run a server"), "{ping:?}");
+    assert!(
+        ping.stderr.contains("it wrote text instead of messages: 'Run an echo server"),
+        "{ping:?}"
+    );
 }
 
 #[test]
