@@ -18,6 +18,7 @@ mod items;
 mod lost_replies;
 mod metadata;
 mod overload;
+mod pauses;
 mod queries;
 mod refusals;
 mod sessions;

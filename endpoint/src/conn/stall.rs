@@ -4,10 +4,13 @@
 //! or paused, whose conns have to stay. So an overdue ack only starts a search: other conns are probed,
 //! routes are dialled, and a relay is requested. The stream is closed only if the peer answers there.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, mem::take, sync::Arc, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery};
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep_until},
+};
 
 use crate::{
     conn::context::ConnContext,
@@ -91,6 +94,7 @@ impl ConnContext {
     /// Waits until a frame has had no ack for `patience`, and the ack cannot be queued behind other frames.
     /// Single frames of the peer are no answer: a link may be dead in one direction only.
     async fn overdue(&self, patience: Duration) {
+        let mut has_yielded = false;
         loop {
             let (expected, busy) = {
                 let state = self.link.lock();
@@ -98,11 +102,17 @@ impl ConnContext {
             };
             let stretched = patience * self.shared.slowdown_for(&self.peer);
             let now = Instant::now();
+            let has_read = take(&mut has_yielded);
             match expected.map(|expected| expected.max(busy) + stretched) {
                 None => self.link.ack_awaited().await,
                 // A call may come meanwhile, which ends the stretch.
                 Some(overdue) if overdue > now => sleep_until(overdue.min(now + patience)).await,
-                Some(_) => return,
+                Some(_) if has_read => return,
+                // After a pause of this process, the ack may be among frames that the read loop has not opened yet.
+                Some(_) => {
+                    yield_now().await;
+                    has_yielded = true;
+                }
             }
         }
     }

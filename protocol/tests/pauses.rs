@@ -1,0 +1,34 @@
+//! A server whose process is paused while calls keep arriving.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+use bytes::Bytes;
+use rumormill_protocol::Protocol;
+use tokio::task::JoinSet;
+
+use crate::peer::{MS, Peer, SECOND, network, pause};
+
+#[tokio::test(start_paused = true)]
+async fn a_server_does_not_take_its_own_pause_for_a_stalled_conn() {
+    let network = network();
+    let a = Peer::start(&network, 1, "stream").await;
+    let b = Peer::start_with(&network, 2, "stream", "8MiB", Some(1)).await;
+    a.add(&b);
+    b.add(&a);
+    b.serve(Protocol::bytes("discard/1", (), async |(), _, _| Ok(Bytes::new())));
+    let call = || a.protocols.call_bytes(b.id, "discard/1", &[7; 30_000][..]).into_future();
+    for round in 0..8 {
+        // The pause begins with replies in flight, and their acks arrive behind many requests.
+        let mut calls = JoinSet::new();
+        for step in 0..12 {
+            calls.extend((0..20).map(|_| call()));
+            pause(MS).await;
+            if step == round {
+                b.endpoint.pause_tasks();
+            }
+        }
+        pause(2 * SECOND).await;
+        b.endpoint.resume_tasks();
+        calls.join_all().await.into_iter().for_each(|reply| _ = reply.unwrap());
+        assert_eq!(b.endpoint.snapshot().transports[0].dialled, 0, "round {round}");
+    }
+}
