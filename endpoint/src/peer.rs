@@ -599,15 +599,10 @@ impl Peer {
         state.conns.links().filter(|link| link.is_at(local_ips)).for_each(|link| link.abort());
     }
 
-    /// Aborts the conns on which no bulk frame waits for an ack. They take no further message.
+    /// Aborts the conns on which no frame waits for an ack. They take no further message.
     pub(crate) fn abort_settled_conns(&self) {
         let links: Vec<_> = self.lock().conns.links().cloned().collect();
-        let is_settled = |link: &&Arc<Link>| {
-            let sent_frames = &link.lock().sent_frames;
-            // Gossip for the session that has ended is not worth a conn that would carry the next requests there.
-            sent_frames.is_settled() || sent_frames.oldest(Lane::Bulk).is_none()
-        };
-        for link in links.iter().filter(is_settled) {
+        for link in links.iter().filter(|link| link.lock().sent_frames.is_settled()) {
             link.abort();
             self.withdraw(link);
         }

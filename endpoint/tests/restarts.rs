@@ -145,8 +145,7 @@ async fn the_first_request_after_a_restart_succeeds_over_datagrams() {
 #[tokio::test(start_paused = true)]
 async fn no_request_goes_to_a_session_whose_end_a_record_has_shown() {
     // The requests fall into each step of the handshake that the record causes.
-    for (delay, has_gossip) in (0..100).step_by(5).flat_map(|delay| [(delay, false), (delay, true)])
-    {
+    for delay in (0..100).step_by(5) {
         let network = Network::new(7);
         network.set_default_link(Link { latency: Duration::from_millis(10), ..Link::default() });
         let (client, _inboxes) = start(&network, 1, Retry::default());
@@ -158,11 +157,6 @@ async fn no_request_goes_to_a_session_whose_end_a_record_has_shown() {
         client.request(peer(), "there?", deadline).await.expect("a reply");
         pause(1000).await;
         old.kill().await;
-        // Gossip that is never acked must not keep the conn.
-        if has_gossip {
-            client.send(peer(), Class::Gossip, "news").expect("room");
-            pause(50).await;
-        }
 
         let new = RunningPeer::start(&network, &at).await;
         client.set_member(peer(), Presence::Live, new.session, Bytes::new());

@@ -66,8 +66,8 @@ impl Endpoint {
         match presence {
             // Datagrams have no close, so the next request would go to the session that has ended.
             Presence::Live if has_restarted && has_other_session => {
-                // A request that went there during the dial would fail as if it had run. A conn with bulk frames
-                // in flight stays, since the answer to those shows that they can be sent again.
+                // A request that went there during the dial would fail as if it had run. A conn with frames in
+                // flight stays, since the answer to those shows that they can be sent again.
                 if peer.live_session() == ended {
                     tracing::debug!(%node, "a member has restarted, so its idle conns are closed");
                     peer.abort_settled_conns();
