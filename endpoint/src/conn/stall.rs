@@ -7,10 +7,7 @@
 use std::{future::pending, mem::take, sync::Arc, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery};
-use tokio::{
-    task::yield_now,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
     conn::context::ConnContext,
@@ -94,7 +91,7 @@ impl ConnContext {
     /// Waits until a frame has had no ack for `patience`, and the ack cannot be queued behind other frames.
     /// Single frames of the peer are no answer: a link may be dead in one direction only.
     async fn overdue(&self, patience: Duration) {
-        let mut has_yielded = false;
+        let mut has_waited = false;
         loop {
             let (expected, busy) = {
                 let state = self.link.lock();
@@ -102,16 +99,17 @@ impl ConnContext {
             };
             let stretched = patience * self.shared.slowdown_for(&self.peer);
             let now = Instant::now();
-            let has_read = take(&mut has_yielded);
+            let has_read = take(&mut has_waited);
             match expected.map(|expected| expected.max(busy) + stretched) {
                 None => self.link.ack_awaited().await,
                 // A call may come meanwhile, which ends the stretch.
                 Some(overdue) if overdue > now => sleep_until(overdue.min(now + patience)).await,
                 Some(_) if has_read => return,
-                // After a pause of this process, the ack may be among frames that the read loop has not opened yet.
+                // After a pause of this process, timers fire before the read loop has opened the frames that have
+                // arrived meanwhile. The ack may be among them.
                 Some(_) => {
-                    yield_now().await;
-                    has_yielded = true;
+                    sleep_until(now + READ_DELAY).await;
+                    has_waited = true;
                 }
             }
         }
@@ -195,6 +193,8 @@ impl Shared {
 /// After how much of the read timeout an ack is overdue. A peer whose inbox is full repeats its acks
 /// after a quarter.
 const OVERDUE_PERCENT: u32 = 35;
+/// How long the runtime and the transport get to pass on what has arrived, before an ack counts as overdue.
+const READ_DELAY: Duration = Duration::from_millis(10);
 /// How much of the read timeout other conns get before a relay is requested, and this one after they
 /// have answered.
 const GRACE_PERCENT: u32 = 5;
