@@ -148,7 +148,7 @@ impl Options {
     }
 
     /// Parses the value of `key` as a number of bytes within `range`: `512`, `32KiB`, `8 MiB`,
-    /// `10MB`. [`parse_size`] says which spellings there are.
+    /// `10MB`. Ambiguous units, such as `M` and `Mb`, are refused.
     ///
     /// # Errors
     /// [`Error::Option`] if the value is set and is no such size.
@@ -175,8 +175,8 @@ impl Options {
         Ok(bytes.map(|bytes| u32::try_from(bytes).ok().filter(|bytes| *bytes != 0)))
     }
 
-    /// Parses the value of `key` as a duration: `250ms`, `5 s`, `1m30s`, `1d`. [`parse_duration`]
-    /// says which spellings there are.
+    /// Parses the value of `key` as a duration: `250ms`, `5 s`, `1m30s`, `1d`. The numbers are whole,
+    /// the longest unit comes first, and units may be written as words.
     ///
     /// # Errors
     /// [`Error::Option`] if the value is set and is no duration.
