@@ -1,7 +1,7 @@
 # Alert rules for Prometheus, for the nodes and brokers of rumormill: see README.md beside this file.
 #
 # Each rule has a test in which it fires, and none fires in the tests of routine: rumormill/tests/alerts.rs.
-# The live page applies them, too: host/page/tests/alerts.test.js checks that it can.
+# The live page applies them, too: node/host/page/tests/alerts.test.js checks that it can.
 #
 # They need no names of jobs, except the first one: the job that scrapes them is `rumormill`.
 

@@ -497,7 +497,7 @@ mod tests {
             let hex: String =
                 head[..len].iter().chain(contents).map(|it| format!("{it:02x}")).collect();
             let row = format!("{name}: {hex}\n");
-            assert!(include_str!("../../docs/reference/wire.md").contains(&row), "{row}");
+            assert!(include_str!("../../../docs/reference/wire.md").contains(&row), "{row}");
         }
     }
 }

@@ -132,7 +132,7 @@ fn another_implementation_refuses_changed_frames() {
 
 #[test]
 fn another_implementation_makes_the_documented_handshakes_and_frames() {
-    let page = include_str!("../../docs/reference/wire.md");
+    let page = include_str!("../../../docs/reference/wire.md");
     if let Some(differences) = output("vectors.py", page) {
         let rows = differences.join("\n");
         assert!(rows.is_empty(), "by the peer in Python, wire.md should say:\n{rows}");

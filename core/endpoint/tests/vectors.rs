@@ -72,7 +72,7 @@ fn vectors() -> Vec<(&'static str, Bytes)> {
 
 #[test]
 fn the_documented_vectors_are_current() {
-    let page = include_str!("../../docs/reference/wire.md");
+    let page = include_str!("../../../docs/reference/wire.md");
     let rows: String =
         vectors().iter().map(|(name, bytes)| format!("{name}: {}\n", hex(bytes))).collect();
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();

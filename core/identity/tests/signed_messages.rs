@@ -81,6 +81,6 @@ fn the_vector_in_the_docs_is_current() {
     let signed = key().sign_message(CONTEXT, b"a rumor");
     let hex: String = signed.iter().map(|byte| format!("{byte:02x}")).collect();
     let row = format!("signed message: {hex}");
-    let page = include_str!("../../docs/reference/wire.md");
+    let page = include_str!("../../../docs/reference/wire.md");
     assert!(page.lines().any(|line| line == row), "docs/reference/wire.md should say:\n{row}");
 }

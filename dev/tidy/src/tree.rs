@@ -50,6 +50,21 @@ pub fn files(extension: &str) -> Vec<File> {
     files
 }
 
+/// Returns the Rust files in `src/` of the crates in these folders.
+///
+/// # Panics
+///
+/// If a folder has none, so that a check does not silently skip a crate that has moved.
+pub fn sources(crates: &[&str]) -> Vec<File> {
+    let mut files = Vec::new();
+    for folder in crates {
+        let count = files.len();
+        collect(&root().join(folder).join("src"), "rs", &mut files);
+        assert!(files.len() > count, "{folder} is not the folder of a crate");
+    }
+    files
+}
+
 fn collect(folder: &Path, extension: &str, into: &mut Vec<File>) {
     for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
         if path.is_dir() && is_checked(&path) {

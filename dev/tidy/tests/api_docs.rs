@@ -12,7 +12,8 @@ use rumormill_tidy::{
 #[test]
 fn examples_import_from_rumormill() {
     let mut findings = Vec::new();
-    for file in sources().iter().filter(|file| !NOT_RE_EXPORTED.contains(&&*file.path)) {
+    for file in tree::sources(CRATES).iter().filter(|file| !NOT_RE_EXPORTED.contains(&&*file.path))
+    {
         for (line, code) in example_lines(file).filter(|(_, code)| !code.starts_with("# ")) {
             if code.split('"').step_by(2).any(|code| code.contains("rumormill_")) {
                 let remedy = "write the path in `rumormill`, and add a hidden `mod rumormill`";
@@ -33,7 +34,7 @@ fn the_stand_ins_of_examples_have_only_what_rumormill_shows() {
         shown.iter().any(|it| *it == item || !item.contains(" as ") && words(it).contains(&name))
     };
     let mut findings = Vec::new();
-    for file in &sources() {
+    for file in &tree::sources(CRATES) {
         for (line, code) in example_lines(file) {
             let Some(items) = code.strip_prefix("# mod rumormill { pub use ") else { continue };
             let items = items.split(',').map(|item| item.trim_matches([' ', '{', '}', ';']));
@@ -63,15 +64,14 @@ fn no_item_is_deprecated() {
 /// When rustdoc inlines a crate, it ignores the attribute of a `pub use` in it.
 #[test]
 fn hidden_exports_are_hidden_where_they_are_defined() {
-    let files = sources();
     let mut findings = Vec::new();
     for folder in CRATES {
-        let files = files.iter().filter(|file| file.path.starts_with(&format!("{folder}/")));
+        let files = tree::sources(&[folder]);
         let exports =
-            files.clone().flat_map(|file| file.text.split("#[doc(hidden)]\npub use ").skip(1));
+            files.iter().flat_map(|file| file.text.split("#[doc(hidden)]\npub use ").skip(1));
         let paths = exports.flat_map(|rest| rest.split(';').next().unwrap_or_default().split(','));
         let names: Vec<_> = paths.filter_map(|path| words(path).pop()).collect();
-        for file in files {
+        for file in &files {
             let lines: Vec<_> = file.text.lines().collect();
             for (index, line) in lines.iter().enumerate() {
                 let name = line.strip_prefix("pub ").and_then(|item| words(item).get(1).copied());
@@ -83,12 +83,6 @@ fn hidden_exports_are_hidden_where_they_are_defined() {
         }
     }
     assert_clean(findings);
-}
-
-fn sources() -> Vec<File> {
-    let mut files = tree::files("rs");
-    files.retain(|file| file.path.split_once("/src/").is_some_and(|(it, _)| CRATES.contains(&it)));
-    files
 }
 
 /// Returns the lines of code in the docs of a file, counted from 1.
@@ -117,19 +111,19 @@ fn words(text: &str) -> Vec<&str> {
 const CRATES: &[&str] = &[
     "broker",
     "cli",
-    "config",
-    "discovery",
-    "endpoint",
-    "gossip",
-    "host",
-    "identity",
-    "node",
-    "protocol",
-    "shards",
-    "state",
+    "core/endpoint",
+    "core/gossip",
+    "core/identity",
+    "node/config",
+    "node/discovery",
+    "node/host",
+    "node/node",
+    "node/protocol",
+    "node/shards",
+    "node/state",
     "transport-api",
 ];
 /// Modules for the authors of plug-ins that are hidden, or need a feature that `rumormill` does not have.
 const NOT_RE_EXPORTED: &[&str] =
-    &["discovery/src/testing.rs", "transport-api/src/parts/option_table.rs"];
+    &["node/discovery/src/testing.rs", "transport-api/src/parts/option_table.rs"];
 const HIDDEN: &str = "#[doc(hidden)]";

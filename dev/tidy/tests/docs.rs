@@ -135,7 +135,7 @@ fn the_tests_that_pages_name_exist() {
 
 #[test]
 fn the_tests_that_the_rules_of_starvation_name_exist() {
-    let rules = tree::text("endpoint/src/restraint.rs");
+    let rules = tree::text("core/endpoint/src/restraint.rs");
     let names: Vec<_> = rules.split('`').filter(|code| is_test(code)).collect();
     assert!(!names.is_empty(), "each rule names its test");
     let sources = tree::files("rs");

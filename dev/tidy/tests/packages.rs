@@ -72,7 +72,7 @@ fn the_docs_of_released_crates_show_all_features() {
 #[test]
 fn the_live_page_has_a_copy_of_the_alert_rules() {
     let from = "deploy/alerts.yml";
-    let to = "host/page/app/alerts.yml";
+    let to = "node/host/page/app/alerts.yml";
     assert!(!tree::root().join(to).is_symlink(), "{to} has to be a copy");
     assert!(tree::text(from) == tree::text(to), "run: cp {from} {to}");
 }

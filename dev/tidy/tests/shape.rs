@@ -21,20 +21,16 @@ fn tests_are_skipped_in_one_way() {
 
 #[test]
 fn simulated_nodes_poll_in_a_fixed_order() {
-    let crates = [
-        "discovery",
-        "endpoint",
-        "gossip",
-        "host",
-        "node",
-        "protocol",
-        "shards",
-        "state",
-        "transport-mem",
-    ];
-    let files = tree::files("rs");
-    let sources = files.iter().filter(|file| {
-        file.path.split_once("/src/").is_some_and(|(folder, _)| crates.contains(&folder))
-    });
-    assert_clean(sources.flat_map(shape::unbiased_selects));
+    let sources = tree::sources(&[
+        "core/endpoint",
+        "core/gossip",
+        "node/discovery",
+        "node/host",
+        "node/node",
+        "node/protocol",
+        "node/shards",
+        "node/state",
+        "transport-extras/mem",
+    ]);
+    assert_clean(sources.iter().flat_map(shape::unbiased_selects));
 }

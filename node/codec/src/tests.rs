@@ -166,7 +166,7 @@ fn the_page_has_a_vector_of_each_codec() {
         let bytes = bytes.unwrap();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(
-            include_str!("../../docs/reference/wire.md").contains(&format!(": {hex}\n")),
+            include_str!("../../../docs/reference/wire.md").contains(&format!(": {hex}\n")),
             "{hex}"
         );
     }

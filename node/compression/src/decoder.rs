@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn the_vector_of_the_page_expands_in_each_build() {
         let hex: String = VECTOR.iter().map(|byte| format!("{byte:02x}")).collect();
-        let page = include_str!("../../docs/reference/wire.md");
+        let page = include_str!("../../../docs/reference/wire.md");
         assert!(page.contains(&format!("compressed bytes: {hex}\n")), "{hex}");
         assert_eq!(expanded(VECTOR, 27).unwrap(), b"abababababababababababcdefg");
     }

@@ -171,7 +171,7 @@ mod tests {
     #[cfg(feature = "broker")]
     #[test]
     fn the_page_in_docs_is_current() {
-        let page = include_str!("../../docs/reference/configuration.md");
+        let page = include_str!("../../../docs/reference/configuration.md");
         assert!(
             page == reference(),
             "docs/reference/configuration.md is not current; run `cargo run -p rumormill -- config reference \

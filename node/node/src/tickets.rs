@@ -75,7 +75,7 @@ mod tests {
         let lists = revocation_set::encode([issuer.revoke(1, &[7].into())].iter(), usize::MAX);
         let entry = Entry::from(IssuerKey::ticket_for(key.node(), "db", 1 << 31));
         let reserve = ledger_request::LedgerRequest::Reserve(entry).encode();
-        let page = include_str!("../../docs/reference/wire.md");
+        let page = include_str!("../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("renewal of a ticket", TicketRequest::Renew(ticket).encode()),

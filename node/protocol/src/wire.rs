@@ -404,7 +404,7 @@ mod tests {
             (2, Message::Ack { stream: 8, ack }.encode()),
             (2, Message::Reset { stream: 8, received: 256 }.encode()),
         ];
-        let page = include_str!("../../docs/reference/wire.md").replace(' ', "");
+        let page = include_str!("../../../docs/reference/wire.md").replace(' ', "");
         for (decoder, vector) in vectors {
             let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();
             assert!(page.contains(&hex), "{hex}");
@@ -420,7 +420,7 @@ mod tests {
         let (numbers, rest) = plain.split_at(REQUEST_HEAD - 1);
         let marked = [numbers, CODEC_MARK, rest].concat();
         let hex: String = marked.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert!(include_str!("../../docs/reference/wire.md").contains(&hex), "{hex}");
+        assert!(include_str!("../../../docs/reference/wire.md").contains(&hex), "{hex}");
         let mut tenant = Metadata::new();
         tenant.insert("tenant", "acme").unwrap();
         for metadata in [Metadata::new(), tenant] {
@@ -432,7 +432,7 @@ mod tests {
 
     #[test]
     fn the_page_has_vectors_of_items() {
-        let page = include_str!("../../docs/reference/wire.md");
+        let page = include_str!("../../../docs/reference/wire.md");
         for (status, body) in [(Status::Ok, "hi"), (Status::Aborted, "why")] {
             let frame = item::seal([&item::head(status), body.as_bytes()].concat());
             let hex: String = frame.iter().map(|byte| format!("{byte:02x}")).collect();

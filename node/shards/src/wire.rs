@@ -301,7 +301,7 @@ mod tests {
         let notes = Notes { is_saved: false, is_doubted: true, history };
         let question = Question { members: 9, partitions: vec![7, 8], copies: Vec::new() };
         let answer = Answer { generations: 1, held: vec![7], pending: vec![8] };
-        let page = include_str!("../../docs/reference/wire.md");
+        let page = include_str!("../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("shard call", CallHead { is_lost: false, key: "k" }.encode()),

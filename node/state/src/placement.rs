@@ -375,7 +375,7 @@ mod tests {
             format!("by weight = {:?}", owners(&base.clone().weight_by("weight"), 5)),
             format!("spread by zone = {:?}", owners(&base.spread_by("zone"), 5)),
         ];
-        let page = include_str!("../../docs/reference/wire.md");
+        let page = include_str!("../../../docs/reference/wire.md");
         assert!(lines.iter().all(|line| page.contains(line)), "{}", lines.join("\n"));
     }
 

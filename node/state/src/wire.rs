@@ -400,7 +400,7 @@ mod tests {
     }
 
     fn assert_vectors(vectors: impl IntoIterator<Item = (&'static str, Message)>) {
-        let (page, mut missing) = (include_str!("../../docs/reference/wire.md"), String::new());
+        let (page, mut missing) = (include_str!("../../../docs/reference/wire.md"), String::new());
         for (name, message) in vectors {
             let hex: String = message.encode().iter().map(|byte| format!("{byte:02x}")).collect();
             let line = format!("state {name}: {hex}\n");

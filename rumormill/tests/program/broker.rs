@@ -25,9 +25,9 @@ use crate::program::{
 };
 
 /// A configuration that users have.
-const EXAMPLE: &str = include_str!("../../../config/src/broker/tests/given.toml");
+const EXAMPLE: &str = include_str!("../../../node/config/src/broker/tests/given.toml");
 /// Invalid configurations, with the expected errors.
-const INVALID: &str = include_str!("../../../config/src/broker/tests/wrong.txt");
+const INVALID: &str = include_str!("../../../node/config/src/broker/tests/wrong.txt");
 
 /// A folder for the files of one broker.
 pub(super) struct Folder(TempDir);

@@ -194,6 +194,6 @@ mod tests {
         }
         let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let row = format!("range-ack: {}", hex.concat());
-        assert!(include_str!("../../../docs/reference/wire.md").contains(&row), "{row}");
+        assert!(include_str!("../../../../docs/reference/wire.md").contains(&row), "{row}");
     }
 }

@@ -172,7 +172,7 @@ mod tests {
             let mut piece = encode_after(&Payload::message(Class::Bulk, "rumor"), 0..7, previous);
             let hex: Vec<_> = piece.iter().map(|byte| format!("{byte:02x}")).collect();
             let row = format!("{name}: {}", hex.concat());
-            assert!(include_str!("../../../docs/reference/wire.md").contains(&row), "{row}");
+            assert!(include_str!("../../../../docs/reference/wire.md").contains(&row), "{row}");
             let read = Piece::split_from(&mut piece, Lane::Bulk).unwrap().expect("a piece");
             assert_eq!((read.previous, read.bytes.len()), (previous, 7));
         }

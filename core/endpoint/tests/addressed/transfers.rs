@@ -31,7 +31,7 @@ fn the_guide_has_the_recipe_that_runs_here() {
         let lines = text.lines().skip_while(|line| !line.starts_with("async fn push_state"));
         lines.take_while(|line| *line != "}").collect::<Vec<_>>()
     };
-    let guide = include_str!("../../../docs/guide/own-gossip.md");
+    let guide = include_str!("../../../../docs/guide/own-gossip.md");
     assert_eq!(recipe(guide), recipe(include_str!("transfers.rs")));
 }
 

@@ -152,7 +152,7 @@ function expand(template, { labels, value }) {
   return template.replace(/\{\{\s*(.*?)\s*\}\}/g, (_, /** @type {string} */ action) => {
     if (/^\$labels\.\w+$/.test(action)) return plain(labels[action.slice("$labels.".length)] ?? "");
     const format = FORMATS.get(action.replace(/\s/g, ""));
-    if (format === undefined) throw new Error(`FORMATS in host/page/app/alerts.js lacks '${action}'`);
+    if (format === undefined) throw new Error(`FORMATS in node/host/page/app/alerts.js lacks '${action}'`);
     return format(value);
   });
 }

@@ -225,7 +225,7 @@ export function keyOf(labels) {
 
 /** @param {string} token */
 function unknown(token) {
-  return new Error(token === "" ? "the expression ends too early" : `host/page/app/promql.js does not know '${token}'`);
+  return new Error(token === "" ? "the expression ends too early" : `node/host/page/app/promql.js does not know '${token}'`);
 }
 
 const PRECEDENCE = [["or"], ["and", "unless"], ["==", "!=", "<", "<=", ">", ">="], ["+", "-"], ["*", "/"]];

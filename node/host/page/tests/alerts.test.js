@@ -12,7 +12,7 @@ import { member } from "./mock.js";
 /** @import { Rule } from "../app/alerts.js" */
 /** @import { Member, Process, Status } from "../app/model.js" */
 
-const FILE = readFileSync(new URL("../../../deploy/alerts.yml", import.meta.url), "utf8");
+const FILE = readFileSync(new URL("../../../../deploy/alerts.yml", import.meta.url), "utf8");
 const TARGET = { job: "rumormill", instance: "alice" };
 const NOW = 1_800_000_000;
 
@@ -43,7 +43,7 @@ function combinations(length) {
 
 test("the page has the rules of deploy/alerts.yml, and each of them can need attention", () => {
   const served = readFileSync(new URL("../app/alerts.yml", import.meta.url), "utf8");
-  assert.ok(served === FILE, "host/page/app/alerts.yml has to be a copy of deploy/alerts.yml");
+  assert.ok(served === FILE, "node/host/page/app/alerts.yml has to be a copy of deploy/alerts.yml");
   // This throws with the name of a rule, and with what promql.js or alerts.js lacks for it.
   const rules = parseRules(FILE);
   assert.equal(rules.length, FILE.match(/\balert:/g)?.length, "each rule has to begin with `- alert: NAME`");

@@ -15,7 +15,7 @@ import { fileURLToPath } from "node:url";
 /** @import { AddressInfo } from "node:net" */
 /** @import { TestContext } from "node:test" */
 
-const TARGET = process.env["CARGO_TARGET_DIR"] ?? fileURLToPath(new URL("../../../target", import.meta.url));
+const TARGET = process.env["CARGO_TARGET_DIR"] ?? fileURLToPath(new URL("../../../../target", import.meta.url));
 const PROGRAM = process.env["RUMORMILL"] ?? join(TARGET, "debug", "rumormill");
 /** The program of nodes and brokers, which may be that of the last release. */
 const SERVER = process.env["RUMORMILL_SERVER"] ?? PROGRAM;

@@ -4,7 +4,7 @@ use std::{env, fs, path::Path};
 
 #[test]
 fn the_admin_api_page_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/admin-api.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/admin-api.md");
     let page = fs::read_to_string(&path).unwrap().replace("\r\n", "\n");
     let (start, _) = page.split_once(MARK).unwrap();
     let current = format!("{start}{MARK}{}", SOURCES.map(tables).concat());

@@ -110,7 +110,7 @@ async fn page_has_the_numbers_of_the_node() {
 
 #[test]
 fn the_page_in_docs_is_current() {
-    let page = include_str!("../../../docs/reference/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     assert!(
         page == metrics_reference(),
         "docs/reference/metrics.md is not current; run `cargo run -p rumormill -- status --reference > \

@@ -214,7 +214,7 @@ pub(super) mod tests {
             ("full", Frame::Full),
             ("not joined", Frame::NotJoined),
         ];
-        let page = include_str!("../../../docs/reference/wire.md");
+        let page = include_str!("../../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, frame) in vectors {
             let hex: String = frame.encode().iter().map(|byte| format!("{byte:02x}")).collect();

@@ -214,7 +214,7 @@ mod tests {
             ("busy", Message::Busy),
             ("status", Message::Status(status)),
         ];
-        let page = include_str!("../../../docs/reference/wire.md");
+        let page = include_str!("../../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, message) in vectors {
             let hex: String = message.encode().iter().map(|byte| format!("{byte:02x}")).collect();

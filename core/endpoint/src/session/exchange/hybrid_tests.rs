@@ -154,6 +154,6 @@ async fn the_documented_vectors_are_current() {
     ]
     .map(|(name, bytes)| format!("hybrid {name}: {}\n", hex(bytes)))
     .concat();
-    let page = include_str!("../../../../docs/reference/wire.md");
+    let page = include_str!("../../../../../docs/reference/wire.md");
     assert!(page.contains(&rows), "docs/reference/wire.md should say:\n{rows}");
 }

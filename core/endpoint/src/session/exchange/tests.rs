@@ -251,7 +251,7 @@ async fn the_documented_vectors_are_current() {
             rows += &vectors_with_a_known_key(&secrets, cipher, dialer);
         }
     }
-    let page = include_str!("../../../../docs/reference/wire.md");
+    let page = include_str!("../../../../../docs/reference/wire.md");
     let missing = rows.lines().filter(|row| !page.contains(*row)).count();
     assert_eq!(missing, 0, "docs/reference/wire.md should say:\n{rows}");
 }

@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn messages_are_those_of_the_reference() {
-        let page = include_str!("../../../../docs/reference/wire.md");
+        let page = include_str!("../../../../../docs/reference/wire.md");
         let mut lacking = Vec::new();
         for (name, whole) in vectors() {
             let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(Expanded::new(&whole).unwrap().whole, plain);
         assert_eq!(flow_of(&whole), FORWARDS);
         let hex: String = whole.iter().map(|byte| format!("{byte:02x}")).collect();
-        let page = include_str!("../../../../docs/reference/wire.md");
+        let page = include_str!("../../../../../docs/reference/wire.md");
         assert!(page.contains(&format!("compressed forward: {hex}\n")), "{hex}");
     }
 

@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_page_has_a_vector_of_each_message() {
-        let page = include_str!("../../../../docs/reference/wire.md");
+        let page = include_str!("../../../../../docs/reference/wire.md");
         for (name, message) in [
             ("question", Message::Question),
             ("looking", Message::Looking { wait: Duration::from_millis(3500) }),
