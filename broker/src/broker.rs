@@ -58,6 +58,7 @@ impl Broker {
     ) -> Result<Self, ConfigError> {
         validate(&config)?;
         let inner = Arc::new(BrokerInner::new(registry, key, config));
+        inner.add_configured_topics();
         inner.spawn(timer_loop(inner.clone()));
         Ok(Self(Arc::new(AbortOnDrop {
             #[cfg(feature = "nats")]

@@ -7,6 +7,7 @@
 
 mod accept;
 mod backlog;
+mod bridge;
 mod by_name;
 mod close_reason;
 mod conn;
@@ -20,6 +21,7 @@ mod direct;
 mod exclusions;
 mod group_access;
 mod handshake;
+mod identity;
 mod inner;
 mod limit_log;
 mod members;
@@ -38,31 +40,33 @@ mod sink;
 mod stats;
 mod stop;
 mod timer;
+mod timer_loop;
 mod topic_lookup;
 mod topic_table;
 mod trust;
 mod validate;
 mod write_loop;
 
-pub use self::queue_admin::{ParkedJob, QueueError};
 #[doc(hidden)]
-pub use self::trust::ClusterMembers;
+pub use self::identity::ClusterMembers;
+pub use self::queue_admin::{ParkedJob, QueueError};
 #[cfg(feature = "nats")]
 pub(crate) use self::{
     accept::ListenerGuard,
+    bridge::{Bridge, Outgoing, Receivers},
     by_name::{ByName, Named, is_sparse},
     close_reason::CloseReason,
     conn::ClientConn,
     conn_guard::ConnGuard,
-    crossing::{Bridge, Outgoing, Receivers},
     deferred::{Deferred, MAX_BLOCK_OVERHEAD},
     direct::Audience,
+    identity::Identity,
     outbox::{ReadyTopic, WriteAction},
     pattern_index::PatternIndex,
     session::LINGER_TIMEOUT,
     shared_topic::SharedTopic,
     sink::{DirectMessage, Forwarded, Pushed, Sink},
     topic_lookup::TopicLookup,
-    trust::{HUB_NAME, Identity, Standing, Trust},
+    trust::{HUB_NAME, Standing, Trust},
 };
-pub(crate) use self::{inner::BrokerInner, timer::timer_loop, validate::validate};
+pub(crate) use self::{inner::BrokerInner, timer_loop::timer_loop, validate::validate};

@@ -174,7 +174,7 @@ impl Subscriptions {
             return self.inner.subscribe_sink(conn, name, subscription.clone(), deferred);
         }
         TopicLookup::new(&self.inner, conn).with(name.text, deferred, |topic, state, now, out| {
-            if !state.admits_subscriber(conn) {
+            if !conn.may_subscribe_to(state) {
                 return Err(RefusedWhy::NotAllowed);
             }
             state.topic.subscribe(now, conn.id, QUEUE_WINDOW, Flow::Push, None, out)?;

@@ -10,7 +10,7 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{BrokerInner, conn_guard::ConnGuard, limit_log::Limit, session};
+use super::{conn_guard::ConnGuard, inner::BrokerInner, limit_log::Limit, session};
 use crate::{ListenError, ServeError, wire::RefusedWhy};
 
 impl BrokerInner {

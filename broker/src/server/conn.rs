@@ -11,13 +11,17 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{Addr, PeerIdentity};
 use tokio::time::Instant;
 
 use super::{
-    backlog::Backlog, by_name::ByName, outbox::Outbox, pattern_subscription::PatternSubscription,
-    shared_topic::SharedTopic, trust::Identity,
+    backlog::Backlog,
+    by_name::ByName,
+    identity::Identity,
+    outbox::Outbox,
+    pattern_subscription::PatternSubscription,
+    shared_topic::{SharedTopic, TopicState},
 };
 use crate::{ConnId, TopicName, report::ConnStats};
 
@@ -156,12 +160,12 @@ impl ClientConn {
 
     /// Returns the topic of this name, if the conn has used it before.
     pub(crate) fn known_topic(&self, name: &str) -> Option<Arc<SharedTopic>> {
-        self.topics().known.get(name).map(|known| known.topic.clone())
+        self.topics.lock().known.get(name).map(|known| known.topic.clone())
     }
 
     /// Adds a topic. Returns the bytes that the conn has published to its name before.
     pub(crate) fn add_topic(&self, topic: &Arc<SharedTopic>) -> u64 {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         if topics.max_known <= topics.known.len() {
             topics.known.retain(|_, known| known.is_subscribed || known.topic.is_live());
             topics.max_known = (2 * topics.known.len()).max(MIN_KNOWN_TOPICS);
@@ -182,7 +186,7 @@ impl ClientConn {
         bytes: usize,
         window: usize,
     ) -> Option<u64> {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         if MAX_UNKNOWN_TOPICS <= topics.unknown.len() && !topics.unknown.contains_key(name) {
             return None;
         }
@@ -197,16 +201,22 @@ impl ClientConn {
         Some(credit.granted)
     }
 
+    /// Returns whether a topic admits the client as a subscriber.
+    pub(crate) fn may_subscribe_to(&self, state: &TopicState) -> bool {
+        let needs_acks = state.topic.is_queue() && !state.allow_unacked;
+        self.identity().is_in(&state.subscribe) && !(needs_acks && self.never_acks.load(Relaxed))
+    }
+
     /// Notes whether the conn is subscribed to a known topic.
     pub(crate) fn set_subscribed(&self, topic: &Arc<SharedTopic>, is_subscribed: bool) {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         let Some(known) = topics.known.get_mut(&topic.name) else { return };
         let was = mem::replace(&mut known.is_subscribed, is_subscribed);
         topics.subscriptions = topics.subscriptions + usize::from(is_subscribed) - usize::from(was);
     }
 
     pub(crate) fn is_subscribed(&self, topic: &Arc<SharedTopic>) -> bool {
-        let topics = self.topics();
+        let topics = self.topics.lock();
         topics
             .known
             .get(&topic.name)
@@ -215,35 +225,35 @@ impl ClientConn {
 
     /// Returns the number of subscriptions.
     pub(crate) fn subscriptions(&self) -> usize {
-        let topics = self.topics();
+        let topics = self.topics.lock();
         topics.subscriptions + topics.patterns.len()
     }
 
     /// Returns the conn's subscription to a pattern or of a group.
     pub(crate) fn pattern(&self, name: &str) -> Option<Arc<PatternSubscription>> {
-        self.topics().patterns.get(name).cloned()
+        self.topics.lock().patterns.get(name).cloned()
     }
 
     pub(crate) fn has_patterns(&self) -> bool {
-        self.topics().patterns.len() > 0
+        self.topics.lock().patterns.len() > 0
     }
 
     pub(crate) fn add_pattern(&self, subscription: &Arc<PatternSubscription>) {
-        self.topics().patterns.insert(subscription.clone());
+        self.topics.lock().patterns.insert(subscription.clone());
     }
 
     pub(crate) fn remove_pattern(&self, name: &str) -> Option<Arc<PatternSubscription>> {
-        self.topics().patterns.remove(name)
+        self.topics.lock().patterns.remove(name)
     }
 
     /// Forgets all subscriptions to patterns, and returns them.
     pub(crate) fn forget_all_patterns(&self) -> Vec<Arc<PatternSubscription>> {
-        mem::take(&mut self.topics().patterns).values().cloned().collect()
+        mem::take(&mut self.topics.lock().patterns).values().cloned().collect()
     }
 
     /// Forgets a removed topic, to which the conn has published `bytes`.
     pub(crate) fn forget_topic(&self, topic: &Arc<SharedTopic>, bytes: u64) {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         if !topics.known.get(&topic.name).is_some_and(|known| Arc::ptr_eq(&known.topic, topic)) {
             return;
         }
@@ -264,17 +274,13 @@ impl ClientConn {
 
     /// Returns the topics that may have state of the conn.
     pub(crate) fn known_topics(&self) -> Vec<Arc<SharedTopic>> {
-        self.topics().known.values().map(|known| known.topic.clone()).collect()
+        self.topics.lock().known.values().map(|known| known.topic.clone()).collect()
     }
 
     /// Forgets all topics, and returns them.
     pub(crate) fn forget_all_topics(&self) -> Vec<Arc<SharedTopic>> {
-        let topics = mem::take(&mut *self.topics());
+        let topics = mem::take(&mut *self.topics.lock());
         topics.known.into_values().map(|known| known.topic).collect()
-    }
-
-    fn topics(&self) -> MutexGuard<'_, Topics> {
-        self.topics.lock()
     }
 }
 

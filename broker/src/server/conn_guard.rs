@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{BrokerInner, close_reason::CloseReason, conn::ClientConn, deferred::Deferred};
+use super::{close_reason::CloseReason, conn::ClientConn, deferred::Deferred, inner::BrokerInner};
 use crate::{CutReason, topic::Cause};
 
 /// An admitted conn. Dropping this removes the conn from all topics and from the table of conns.

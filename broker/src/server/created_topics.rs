@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    BrokerInner, conn::ClientConn, current_config::CurrentConfig, shared_topic::SharedTopic,
+    conn::ClientConn, current_config::CurrentConfig, inner::BrokerInner, shared_topic::SharedTopic,
     topic_table::Topics,
 };
 use crate::{

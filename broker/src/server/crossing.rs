@@ -9,48 +9,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{
-    BrokerInner,
+    bridge::{Bridge, Outgoing, Receivers},
     deferred::Deferred,
-    sink::{DirectMessage, Forwarded},
-    trust::Identity,
+    identity::Identity,
+    inner::BrokerInner,
+    sink::Forwarded,
 };
 use crate::{
     Access, ConnId, Routing, TopicName,
     topic::Output,
-    wire::{Block, BrokerFrame, GapReason, SubscriptionName},
+    wire::{BrokerFrame, GapReason, SubscriptionName},
 };
-
-/// The way to a remote broker. Its methods may be called under any lock of the broker.
-pub(crate) trait Bridge: Send + Sync {
-    /// Returns what it proves to topics that restrict access.
-    fn identity(&self) -> &Identity;
-
-    /// Notes that the local subscribers of a name may have changed, or with `None` those of all names.
-    fn on_interest(&self, name: Option<&str>);
-
-    /// Returns the remote subscribers of a topic, or `None` if there are none.
-    fn receivers(&self, topic: &str) -> Option<Receivers>;
-
-    /// Queues copies of messages for the remote plain subscribers, and for these groups. Returns `None` if
-    /// they were dropped.
-    fn forward(&self, topic: &str, groups: &[Arc<str>], messages: Outgoing<'_>) -> Forwarded;
-}
-
-/// The remote subscribers of a topic.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Receivers {
-    /// Whether there are any outside of groups.
-    pub(crate) has_plain: bool,
-    /// Each name once.
-    pub(crate) groups: Vec<Arc<str>>,
-}
-
-/// Messages of one topic.
-#[derive(Clone, Copy)]
-pub(crate) enum Outgoing<'a> {
-    Block(&'a Block),
-    Direct(&'a [DirectMessage<'a>]),
-}
 
 /// The remote subscribers that get the next messages of a topic.
 pub(crate) struct Crossing<'a> {
@@ -101,13 +70,6 @@ impl BrokerInner {
             }
         }
         (has_plain || !groups.is_empty()).then_some(Crossing { bridge, topic, groups })
-    }
-
-    /// Notes that the subscribers of a name may have changed, or with `None` those of all names.
-    pub(crate) fn on_interest(&self, name: Option<&str>) {
-        if let Some(bridge) = self.bridge.get() {
-            bridge.on_interest(name);
-        }
     }
 
     /// Returns all names for which [`interest`](Self::interest) may be more than 0.

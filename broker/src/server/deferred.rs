@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use self::serve::LockedTopic;
 use super::{
-    BrokerInner,
     close_reason::CloseReason,
     conn::ClientConn,
     conn_table::ConnTableView,
+    inner::BrokerInner,
     outbox::{ReadyTopic, WriterState},
     pattern_subscription::PatternSubscription,
     shared_topic::{SharedTopic, TopicState},

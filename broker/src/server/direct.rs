@@ -7,10 +7,10 @@
 use std::{mem, ptr, slice, sync::Arc};
 
 use super::{
-    BrokerInner,
     conn::ClientConn,
     deferred::Deferred,
     group_access::GroupAccess,
+    inner::BrokerInner,
     pattern_subscription::{PatternSubscription, by_group, in_random_turn},
     sink::{DirectMessage, Sink},
     topic_table::Topics,

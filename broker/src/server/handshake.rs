@@ -9,7 +9,7 @@ use rumormill_transport_api::{
     Writer,
 };
 
-use super::{BrokerInner, trust::Standing};
+use super::{inner::BrokerInner, trust::Standing};
 use crate::{
     Limits, Side, proof_digest,
     wire::{BrokerFrame, ClientFrame, Hello, InProgress, Malformed, RefusedWhy, Welcome},

@@ -24,16 +24,16 @@ use tokio::{
 };
 
 use super::{
+    bridge::Bridge,
     conn_table::ConnTable,
-    crossing::Bridge,
     current_config::CurrentConfig,
+    identity::TrustedKeys,
     limit_log::LimitLog,
     pattern_subscription::PatternSubscriptions,
     shared_topic::{KeptTopics, SharedTopic, TopicState},
     stats::BrokerCounters,
     timer::Timer,
     topic_table::TopicTable,
-    trust::TrustedKeys,
 };
 use crate::{Config, Limits, TopicName, Undelivered, memory::MemoryLimiter, topic::Trouble};
 
@@ -78,12 +78,12 @@ pub(crate) struct BrokerInner {
 }
 
 impl BrokerInner {
-    /// Creates the state without any task. `config` is valid.
+    /// Creates the state without any topic or task. `config` is valid.
     pub(crate) fn new(registry: Arc<Registry>, key: Option<SecretKey>, config: Config) -> Self {
         let memory = MemoryLimiter::new(config.limits.memory);
         let topic_memory = MemoryLimiter::new(config.limits.topic_memory());
         let subscription_memory = MemoryLimiter::new(config.limits.subscription_memory());
-        let inner = Self {
+        Self {
             registry,
             expiry: ExpiryMonitor::default(),
             key,
@@ -111,9 +111,7 @@ impl BrokerInner {
             unwritten: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
             runtime: Handle::current(),
-        };
-        inner.add_configured_topics();
-        inner
+        }
     }
 
     pub(crate) fn config(&self) -> Config {
@@ -159,6 +157,13 @@ impl BrokerInner {
         }
     }
 
+    /// Notes that the subscribers of a name may have changed, or with `None` those of all names.
+    pub(crate) fn on_interest(&self, name: Option<&str>) {
+        if let Some(bridge) = self.bridge.get() {
+            bridge.on_interest(name);
+        }
+    }
+
     /// Spawns a task that is aborted with the broker. Returns `None` if the broker has already
     /// ended.
     pub(crate) fn spawn(
@@ -174,7 +179,7 @@ impl BrokerInner {
         runtime: Option<&Handle>,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Option<AbortHandle> {
-        let mut tasks = self.tasks();
+        let mut tasks = self.tasks.lock();
         let tasks = tasks.as_mut()?;
         while tasks.try_join_next().is_some() {}
         Some(tasks.spawn_on(boxed(task), runtime.unwrap_or(&self.runtime)))
@@ -182,11 +187,7 @@ impl BrokerInner {
 
     /// Takes the tasks out. They are aborted when the caller drops them.
     pub(crate) fn take_tasks(&self) -> Option<JoinSet<()>> {
-        self.tasks().take()
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
-        self.tasks.lock()
+        self.tasks.lock().take()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::trust::Identity;
+use super::identity::Identity;
 use crate::{Access, ConnId};
 
 /// The members of a subscription to a pattern or of a group. `T` is a handle of a topic, and `S` one

@@ -15,10 +15,10 @@ use rumormill_primitives::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard};
 use super::{
     by_name::Named,
     group_access::GroupAccess,
+    identity::Identity,
     members::{Assigned, Intake, Members},
     shared_topic::{SharedTopic, TopicState},
     sink::Sink,
-    trust::Identity,
 };
 use crate::{
     Access, ConnId, TopicName,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    BrokerInner, conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred,
+    conn::ClientConn, created_topics::SUBSCRIBER_LEN, deferred::Deferred, inner::BrokerInner,
     limit_log::Limit, members::Intake, pattern_subscription::PatternSubscription,
     shared_topic::SharedTopic, sink::Sink,
 };

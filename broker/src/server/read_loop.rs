@@ -10,15 +10,9 @@ use tokio::{
 };
 
 use super::{
-    BrokerInner,
-    close_reason::CloseReason,
-    conn::ClientConn,
-    crossing::{Outgoing, add_to_receipt},
-    deferred::Deferred,
-    limit_log::Limit,
-    shared_topic::TopicState,
-    topic_lookup::TopicLookup,
-    trust::Trust,
+    bridge::Outgoing, close_reason::CloseReason, conn::ClientConn, crossing::add_to_receipt,
+    deferred::Deferred, inner::BrokerInner, limit_log::Limit, shared_topic::TopicState,
+    topic_lookup::TopicLookup, trust::Trust,
 };
 use crate::{
     CutReason, Stats, TopicName,

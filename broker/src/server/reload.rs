@@ -5,16 +5,16 @@ use std::{mem, sync::Arc};
 use rumormill_transport_api::excerpt;
 
 use super::{
-    BrokerInner,
     current_config::CurrentConfig,
     deferred::Deferred,
+    inner::BrokerInner,
     patterns::update_access,
     removed_queues,
     shared_topic::{SharedTopic, TopicState},
     validate,
 };
 use crate::{
-    Changes, Config, ConfigError, ConfigFault, Limits, TopicConfig, TopicName, Undelivered,
+    Changes, Config, ConfigError, ConfigFault, Limits, TopicConfig, TopicName,
     topic::Output,
     wire::{BrokerFrame, EndReason},
 };
@@ -100,26 +100,6 @@ impl BrokerInner {
         (mem::replace(&mut current, new.clone()), new)
     }
 
-    /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.
-    pub(crate) fn end_topic(
-        &self,
-        topic: &Arc<SharedTopic>,
-        reason: EndReason,
-        deferred: &mut Deferred,
-    ) -> Vec<Undelivered> {
-        let ended = deferred.with(topic, |state, _, out| {
-            let left = state.topic.end(reason, out);
-            topic.mark_removed(state);
-            self.timer.cancel(topic, state);
-            for conn in self.conns.all() {
-                conn.forget_topic(topic, state.topic.accepted(conn.id));
-            }
-            left
-        });
-        let left = ended.into_iter().flatten();
-        left.map(|left| self.undelivered(left)).collect()
-    }
-
     fn reconfigure(&self, topic: &Arc<SharedTopic>, config: &TopicConfig, deferred: &mut Deferred) {
         let groups = self.current_config().groups(topic.name.as_str());
         deferred.with(topic, |state, now, out| {
@@ -148,7 +128,7 @@ impl BrokerInner {
         out: &mut Vec<Output>,
     ) {
         for conn in self.conns.all() {
-            if !conn.is_subscribed(topic) || state.admits_subscriber(&conn) {
+            if !conn.is_subscribed(topic) || conn.may_subscribe_to(state) {
                 continue;
             }
             conn.set_subscribed(topic, false);

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use rumormill_transport_api::excerpt;
 
 use super::{
-    BrokerInner, current_config::CurrentConfig, deferred::Deferred, shared_topic::SharedTopic,
+    current_config::CurrentConfig, deferred::Deferred, inner::BrokerInner,
+    shared_topic::SharedTopic,
 };
 use crate::{Routing, TopicConfig, TopicName, wire::EndReason};
 

@@ -13,7 +13,7 @@ use std::{
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
-use super::{conn::ClientConn, exclusions::Exclusions, group_access::GroupAccess};
+use super::{exclusions::Exclusions, group_access::GroupAccess};
 use crate::{
     Access, ConnId, TopicConfig, TopicName, TopicStats,
     memory::MemoryPermit,
@@ -132,12 +132,6 @@ impl SharedTopic {
 }
 
 impl TopicState {
-    /// Returns whether a client may be a subscriber.
-    pub(crate) fn admits_subscriber(&self, conn: &ClientConn) -> bool {
-        let needs_acks = self.topic.is_queue() && !self.allow_unacked;
-        conn.identity().is_in(&self.subscribe) && !(needs_acks && conn.never_acks.load(Relaxed))
-    }
-
     /// Returns whether this is a removed queue that has to end now.
     pub(crate) fn is_finished(&self, topic: &SharedTopic) -> bool {
         self.is_draining && !self.keeps_name && topic.is_live() && self.topic.is_drained()

@@ -1,11 +1,11 @@
-//! Stops a broker.
+//! Stops a broker or one of its topics, and reports what was not delivered.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    BrokerInner, close_reason::CloseReason, conn::ClientConn, deferred::Deferred,
+    close_reason::CloseReason, conn::ClientConn, deferred::Deferred, inner::BrokerInner,
     shared_topic::SharedTopic,
 };
 use crate::{
@@ -69,6 +69,26 @@ impl BrokerInner {
         self.end_patterns(&mut deferred);
         self.conns.all().iter().for_each(|conn| deferred.close(conn, CloseReason::Closed));
         left
+    }
+
+    /// Ends a topic that was removed from the table of topics. Returns its undelivered messages.
+    pub(crate) fn end_topic(
+        &self,
+        topic: &Arc<SharedTopic>,
+        reason: EndReason,
+        deferred: &mut Deferred,
+    ) -> Vec<Undelivered> {
+        let ended = deferred.with(topic, |state, _, out| {
+            let left = state.topic.end(reason, out);
+            topic.mark_removed(state);
+            self.timer.cancel(topic, state);
+            for conn in self.conns.all() {
+                conn.forget_topic(topic, state.topic.accepted(conn.id));
+            }
+            left
+        });
+        let left = ended.into_iter().flatten();
+        left.map(|left| self.undelivered(left)).collect()
     }
 
     /// Adds to the report what waited in the sinks of a conn: topics, each with the number of the first

@@ -1,18 +1,14 @@
-//! The deadlines of topics, and the task that wakes topics at them.
+//! The deadlines of topics.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rumormill_primitives::sync::{Mutex, MutexGuard};
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
 };
 
-use super::{
-    BrokerInner,
-    deferred::Deferred,
-    shared_topic::{SharedTopic, TopicState},
-};
+use super::shared_topic::{SharedTopic, TopicState};
 
 /// The deadlines of topics. Each topic has one entry at most.
 #[derive(Default)]
@@ -29,7 +25,7 @@ impl Timer {
         if state.scheduled.is_some_and(|scheduled| scheduled <= deadline) {
             return;
         }
-        let mut deadlines = self.deadlines();
+        let mut deadlines = self.deadlines.lock();
         if let Some(scheduled) = state.scheduled.replace(deadline) {
             deadlines.remove(&(scheduled, topic.id));
         }
@@ -42,18 +38,18 @@ impl Timer {
     /// Removes the entry of a removed topic. The caller holds the topic's lock.
     pub(crate) fn cancel(&self, topic: &SharedTopic, state: &mut TopicState) {
         if let Some(scheduled) = state.scheduled.take() {
-            self.deadlines().remove(&(scheduled, topic.id));
+            self.deadlines.lock().remove(&(scheduled, topic.id));
         }
     }
 
     /// Waits for the next deadline, and returns its topic.
     pub(crate) async fn next(&self) -> Arc<SharedTopic> {
         loop {
-            let first = self.deadlines().first_key_value().map(|((deadline, _), _)| *deadline);
+            let first = self.deadlines.lock().first_key_value().map(|((deadline, _), _)| *deadline);
             match first {
                 None => self.earlier_deadline.notified().await,
                 Some(deadline) if deadline <= Instant::now() => {
-                    if let Some((_, topic)) = self.deadlines().pop_first() {
+                    if let Some((_, topic)) = self.deadlines.lock().pop_first() {
                         return topic;
                     }
                 }
@@ -63,22 +59,5 @@ impl Timer {
                 }
             }
         }
-    }
-
-    fn deadlines(&self) -> MutexGuard<'_, BTreeMap<(Instant, u64), Arc<SharedTopic>>> {
-        self.deadlines.lock()
-    }
-}
-
-/// Wakes topics at their deadlines until it is aborted.
-pub(crate) async fn timer_loop(inner: Arc<BrokerInner>) {
-    let mut deferred = Deferred::new(&inner);
-    loop {
-        let topic = inner.timer.next().await;
-        deferred.with(&topic, |state, now, out| {
-            state.scheduled = None;
-            state.topic.wake(now, out);
-        });
-        deferred.run();
     }
 }

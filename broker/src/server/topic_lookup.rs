@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{
-    BrokerInner,
     conn::ClientConn,
     deferred::Deferred,
+    inner::BrokerInner,
     shared_topic::{SharedTopic, TopicState},
 };
 use crate::{

@@ -10,10 +10,10 @@ use tokio::{
 };
 
 use super::{
-    BrokerInner,
     close_reason::CloseReason,
     conn::ClientConn,
     deferred::Deferred,
+    inner::BrokerInner,
     outbox::{ReadyTopic, WriteAction},
     pattern_subscription::PatternSubscription,
     shared_topic::SharedTopic,

@@ -1,4 +1,6 @@
-//! Checks that the top-level modules of a crate import only from lower layers.
+//! Checks that the top-level modules of a crate import only from lower layers, and that sibling modules form no circle.
+
+use std::collections::BTreeMap;
 
 use crate::{Finding, tree::File};
 
@@ -22,9 +24,7 @@ pub fn upward(file: &File, src: &str, layers: &[Vec<&str>]) -> Vec<Finding> {
         let wrong = format!("`{own}` has no layer");
         return vec![Finding::new(&file.path, 1, wrong, "add it to ARCHITECTURE.md")];
     }
-    let shipped = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code: Vec<_> = shipped.lines().filter_map(|line| line.split("//").next()).collect();
-    let code = code.join("\n");
+    let code = shipped_code(file);
     let mut findings = Vec::new();
     for (at, root) in code.match_indices("crate::") {
         let line = code[..at].matches('\n').count() + 1;
@@ -37,6 +37,33 @@ pub fn upward(file: &File, src: &str, layers: &[Vec<&str>]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns the modules in `folder` whose paths from `super::` lead into a circle. So does a name that is no module
+/// there, since it would hide where it comes from.
+pub fn circular(files: &[File], folder: &str) -> Vec<String> {
+    let mut imports = BTreeMap::new();
+    for file in files {
+        let module = file.path.strip_prefix(folder).and_then(|name| name.strip_suffix(".rs"));
+        let Some(module) = module.filter(|module| !module.contains('/')) else { continue };
+        let code = shipped_code(file);
+        let names = code.split("super::").skip(1).flat_map(first_segments);
+        imports.insert(module, names.map(str::to_owned).collect::<Vec<_>>());
+    }
+    assert!(!imports.is_empty(), "{folder} has no modules");
+    // Removes a module that imports only removed ones, until none is left that does.
+    while let Some((&lowest, _)) = imports.iter().find(|(_, names)| names.is_empty()) {
+        imports.remove(lowest);
+        imports.values_mut().for_each(|names| names.retain(|name| name != lowest));
+    }
+    imports.iter().map(|(module, names)| format!("{module} -> {}", names.join(", "))).collect()
+}
+
+/// Returns the lines of a file without its comments and its tests.
+fn shipped_code(file: &File) -> String {
+    let shipped = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code: Vec<_> = shipped.lines().filter_map(|line| line.split("//").next()).collect();
+    code.join("\n")
 }
 
 /// Returns the first name of the path that `text` begins with, or of each path in its braces.
@@ -87,5 +114,16 @@ mod tests {
         assert_eq!(count("src/base/a.rs", "fn f() { crate::top::g() }"), 1);
         assert_eq!(count("src/base.rs", "use crate::Handle;"), 1);
         assert_eq!(count("src/new.rs", ""), 1);
+    }
+
+    #[test]
+    fn circles_among_siblings_are_found() {
+        let circular_with = |base: &str| {
+            let top = File::new("src/top.rs", "use super::{base::A, side::B};");
+            circular(&[top, File::new("src/side.rs", ""), File::new("src/base.rs", base)], "src/")
+        };
+        assert!(circular_with("use super::side::B;").is_empty());
+        assert_eq!(circular_with("use super::top::C;"), ["base -> top", "top -> base"]);
+        assert_eq!(circular_with("use super::C;"), ["base -> C", "top -> base"]);
     }
 }

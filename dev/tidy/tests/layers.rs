@@ -54,6 +54,12 @@ fn modules_import_only_from_lower_layers() {
     }
 }
 
+#[test]
+fn the_files_of_the_brokers_server_import_each_other_in_no_circle() {
+    let circular = imports::circular(&tree::sources(&["broker"]), "broker/src/server/");
+    assert!(circular.is_empty(), "move a type or a function to a lower file: {circular:#?}");
+}
+
 /// `host` has the admin API and the broker, and `config` only the settings of the broker.
 #[test]
 fn the_node_knows_neither_http_nor_the_broker() {
