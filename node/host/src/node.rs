@@ -8,9 +8,7 @@ pub(crate) mod builder;
 mod error;
 mod health;
 mod leave;
-mod leave_hooks;
 mod metrics;
-mod not_ready;
 #[cfg(feature = "broker")]
 mod older_broker;
 mod operator;
@@ -65,14 +63,12 @@ pub use crate::metrics::{LastReload, Metrics};
 #[cfg(not(feature = "admin"))]
 pub use crate::no_admin::NoAdmin;
 pub use error::{ReloadError, StartError};
-pub use leave::DrainReport;
-pub use leave_hooks::{AlreadyLeaving, FailedHook};
 pub use metrics::metrics_reference;
-pub use not_ready::NotReady;
 pub use operator::Operator;
 pub use rumormill_node::{
-    AdmissionRecords, CancelError, InviteError, JoinAttempt, KnownTicket, OpenInvitation, Removal,
-    RemoveError, RemovedNode, SourceStatus,
+    AdmissionRecords, AlreadyLeaving, CancelError, DrainReport, FailedHook, InviteError,
+    JoinAttempt, KnownTicket, NotReady, OpenInvitation, Removal, RemoveError, RemovedNode,
+    SourceStatus,
 };
 #[cfg(feature = "json")]
 #[doc(hidden)]
@@ -141,7 +137,6 @@ struct Inner {
     key: rumormill_identity::SecretKey,
     tokens: watch::Sender<AdminTokens>,
     last_reload: Mutex<Option<LastReload>>,
-    leave_hooks: leave_hooks::LeaveHooks,
     #[cfg(feature = "typed")]
     shards: shards::HeldShards,
     shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
@@ -192,11 +187,7 @@ impl Node {
     /// # }
     /// ```
     pub async fn ready(&self) {
-        let became_ready = self.0.core.became_ready.notified();
-        if !self.0.core.has_joined() {
-            became_ready.await;
-        }
-        self.0.core.gossip.topics_ready().await;
+        self.core().ready().await;
     }
 
     /// Finishes the work that the node has accepted, and leaves the cluster, within the configured
@@ -224,7 +215,7 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the node has left in part; the next call continues the leave.
     pub async fn leave(&self) -> ShutdownReport {
-        self.end_calling_hook().await;
+        self.core().end_calling_hook().await;
         let (report, _) = self.0.shutdown_report.get_or_init(|| self.drain_and_leave()).await;
         report.clone()
     }
@@ -374,7 +365,7 @@ impl Node {
     /// # }
     /// ```
     pub fn protocols(&self) -> &Protocols {
-        &self.0.core.protocols
+        self.core().protocols()
     }
 }
 
@@ -408,7 +399,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn state(&self) -> &ClusterState {
-        &self.0.core.state
+        self.core().state()
     }
 
     /// Returns the live members whose tags match a selector. This node may be one of them.
@@ -463,7 +454,7 @@ impl Node {
         &self,
         is_enough: impl FnMut(&Vec<MemberInfo>) -> bool,
     ) -> Vec<MemberInfo> {
-        self.0.core.gossip.wait_for(is_enough).await
+        self.gossip().wait_for(is_enough).await
     }
 
     /// Replaces the metadata of this node: up to 512 bytes, which members of all versions fetch. The
@@ -481,7 +472,7 @@ impl Node {
     /// # Cancel safety
     /// If the future is dropped, the metadata may stay as it was.
     pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), ProfileError> {
-        self.0.core.set_metadata(metadata.into()).await
+        self.core().set_metadata(metadata.into()).await
     }
 }
 
@@ -504,7 +495,7 @@ impl Node {
     /// # Errors
     /// [`TopicError::InvalidName`].
     pub fn topic(&self, name: &str) -> Result<Topic, TopicError> {
-        self.0.core.gossip.topic(name)
+        self.gossip().topic(name)
     }
 
     /// Sends a rumor to all members: see [`Gossip::broadcast`]. The events of the admin API show it, too.
@@ -522,7 +513,7 @@ impl Node {
     /// If the future is dropped, the rumor may or may not be sent.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
         let bytes = bytes.into();
-        let id = self.0.core.gossip.broadcast(bytes.clone()).await?;
+        let id = self.gossip().broadcast(bytes.clone()).await?;
         #[cfg(feature = "admin")]
         if let Some(hooks) = self.0.admin.hooks() {
             hooks.mirror_broadcast(id, &bytes);
@@ -543,7 +534,7 @@ impl Node {
     /// # }
     /// ```
     pub fn rumors(&self) -> RumorReceiver {
-        self.0.core.gossip.rumors()
+        self.gossip().rumors()
     }
 }
 
@@ -562,7 +553,7 @@ impl Node {
     /// # Errors
     /// [`SendError`]; the message was not queued.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.core.endpoint.send(to, Class::Bulk, message)
+        self.endpoint().send(to, Class::Bulk, message)
     }
 
     /// Sends a request to another node, and waits for the reply, but no longer than `deadline`. The
@@ -587,7 +578,7 @@ impl Node {
         request: impl Into<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, RequestError> {
-        self.0.core.endpoint.request(to, request, deadline).await
+        self.endpoint().request(to, request, deadline).await
     }
 
     /// Replies to a request. Does nothing if `to` is a message that expects no reply.
@@ -603,7 +594,7 @@ impl Node {
     /// # Errors
     /// [`SendError`]; the reply was not queued.
     pub fn reply(&self, to: &Message, reply: impl Into<Bytes>) -> Result<(), SendError> {
-        self.0.core.endpoint.reply(to, reply)
+        self.endpoint().reply(to, reply)
     }
 }
 
@@ -617,7 +608,7 @@ impl Node {
     /// # }
     /// ```
     pub fn id(&self) -> NodeId {
-        self.0.core.endpoint.node()
+        self.endpoint().node()
     }
 
     /// The configured name of the node; may be empty.
@@ -628,7 +619,7 @@ impl Node {
     /// # }
     /// ```
     pub fn name(&self) -> Box<str> {
-        self.0.core.settings.lock().node.name.clone()
+        self.core().read_settings(|settings| settings.node.name.clone())
     }
 
     /// The addresses at which the node listens, as bound.
@@ -639,7 +630,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn addresses(&self) -> Vec<Addr> {
-        self.0.core.addresses.clone()
+        self.core().addresses().to_vec()
     }
 
     /// The clock of the node, for timestamps. In a `testing::Cluster` it follows the virtual time.
@@ -745,7 +736,7 @@ impl Node {
     /// # }
     /// ```
     pub fn gossip(&self) -> &Gossip {
-        &self.0.core.gossip
+        self.core().gossip()
     }
 
     /// The endpoint of the node, which sends batches of messages, and knows the routes to its peers.
@@ -756,7 +747,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn endpoint(&self) -> &Endpoint {
-        &self.0.core.endpoint
+        self.core().endpoint()
     }
 }
 
@@ -764,8 +755,7 @@ impl Node {
     /// Ends the node as dropping all of its handles would.
     #[doc(hidden)]
     pub async fn crash(&self) {
-        self.0.leave_hooks.close();
-        self.0.core.crash().await;
+        self.core().crash().await;
     }
 
     pub(crate) fn core(&self) -> &NodeCore {

@@ -37,15 +37,21 @@ use tokio::{
 };
 use tracing::debug;
 
+pub(crate) use self::{
+    discovery::Discovery,
+    reason::dial_reason,
+    remembered::saved_members,
+    requested::RequestedJoins,
+    search::{ClusterSearch, SEARCH_TIMEOUT},
+    seed::Seed,
+};
 use self::{discovery::Gains, look::Looks, lookups::Lookups, reason::Reason, screen::Screen};
 pub use self::{
-    discovery::{Discovery, REMEMBERED},
-    requested::RequestedJoins,
-    search::{ClusterSearch, SEARCH_TIMEOUT, recode_search_message},
+    discovery::REMEMBERED,
+    search::recode_search_message,
     source_task::SourceStatus,
     status::{JoinAttempt, JoinStatus},
 };
-pub(crate) use self::{reason::dial_reason, remembered::saved_members, seed::Seed};
 use crate::{
     addresses::OwnAddressReader,
     member_lookup::{find, member_ids},
@@ -64,8 +70,6 @@ pub(crate) struct JoinLoop {
     own_addrs: OwnAddressReader,
     /// Also changes when the sources do.
     join_addrs: watch::Receiver<Vec<Addr>>,
-    /// Set to true once a member was joined, or there is none to join.
-    ready_sender: watch::Sender<bool>,
     pub(crate) status: Arc<JoinStatus>,
     pub(crate) requested: Arc<RequestedJoins>,
     /// The node that was reached last at each address.
@@ -92,7 +96,7 @@ impl JoinLoop {
         (endpoint, gossip, registry): (&Arc<Endpoint>, &Arc<Gossip>, &Arc<Registry>),
         protocols: &Protocols,
         own_addrs: OwnAddressReader,
-        (join_addrs, ready_sender): (watch::Receiver<Vec<Addr>>, watch::Sender<bool>),
+        join_addrs: watch::Receiver<Vec<Addr>>,
         settings: &Settings,
         (sources, seed): (Vec<(Box<str>, AnySource)>, Option<u64>),
     ) -> Self {
@@ -120,7 +124,6 @@ impl JoinLoop {
             discovery,
             own_addrs,
             join_addrs,
-            ready_sender,
             status,
             requested: Arc::default(),
             last_reached: BTreeMap::new(),
@@ -175,7 +178,7 @@ impl JoinLoop {
                 // That does not show that members admit it.
                 JoinOutcome::OnlyOwnAddrs => self.set_ready(),
                 // It was a member before.
-                JoinOutcome::Refused if *self.ready_sender.borrow() => {
+                JoinOutcome::Refused if self.status.has_joined() => {
                     self.status.set_cut_off(true);
                 }
                 JoinOutcome::Refused | JoinOutcome::NoMember => (),
@@ -210,7 +213,7 @@ impl JoinLoop {
     fn set_ready(&self) {
         // First, so that a node that has joined a running cluster has that when it is ready.
         self.search.on_joined();
-        self.ready_sender.send_replace(true);
+        self.status.set_has_joined();
     }
 
     /// Notes what came of an attempt to join at a single address.

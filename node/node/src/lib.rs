@@ -5,7 +5,7 @@
 //! the `Node` that you use through the crate `rumormill`.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// Its types are only for `rumormill-host`.
+// Programs reach its types only through `rumormill-host`.
 #[doc(hidden)]
 mod node_core;
 
@@ -31,12 +31,13 @@ pub use admission::{
 #[doc(hidden)]
 pub use client::recode_client_frame;
 pub use client::{Client, FollowError, Followers};
-pub use join::{
-    ClusterSearch, Discovery, JoinAttempt, JoinStatus, REMEMBERED, RequestedJoins, SourceStatus,
-};
 #[doc(hidden)]
-pub use join::{SEARCH_TIMEOUT, recode_search_message};
-pub use node_core::{Departure, Listening, NodeCore, Schedule, StartOptions, Starting, routes};
+pub use join::recode_search_message;
+pub use join::{JoinAttempt, JoinStatus, REMEMBERED, SourceStatus};
+pub use node_core::{
+    AlreadyLeaving, DrainReport, FailedHook, Listening, NodeCore, NotReady, StartOptions, Starting,
+    routes,
+};
 
 // Unit tests need the transports that it links.
 #[cfg(test)]

@@ -5,105 +5,151 @@ mod start;
 mod addresses;
 mod exclusion;
 mod keepalive;
+mod readiness;
 pub mod routes;
 mod state;
 
+mod drain_report;
 mod leave;
+mod leave_hooks;
 mod reload;
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::sync::{Arc, atomic::AtomicBool};
 
 use bytes::Bytes;
 use rumormill_config::Settings;
 use rumormill_endpoint::Endpoint;
-use rumormill_gossip::{Exclusion, Gossip, ProfileError};
-use rumormill_identity::ExpiryMonitor;
+use rumormill_gossip::{Gossip, JoinError, ProfileError};
+use rumormill_identity::{ExpiryMonitor, Validity};
 use rumormill_primitives::{sync::Mutex, task::Boxed};
 use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_state::ClusterState;
-use rumormill_transport_api::Addr;
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{
-    sync::{Notify, watch},
+    sync::watch,
     task::{AbortHandle, JoinSet},
+    time::timeout,
 };
 
 pub use self::{
-    leave::{Departure, Schedule},
+    drain_report::DrainReport,
+    leave_hooks::{AlreadyLeaving, FailedHook},
+    readiness::NotReady,
     start::{Listening, StartOptions, Starting},
 };
 use crate::{
     addresses::OwnProfile,
     admission::{Admitter, Context},
     client::Followers,
-    join::{ClusterSearch, Discovery, JoinStatus, RequestedJoins},
+    join::{ClusterSearch, Discovery, JoinStatus, RequestedJoins, SEARCH_TIMEOUT, SourceStatus},
     tickets::StateLock,
 };
 
 /// The layers of a running node, with the tasks that keep it joined, admitted and reachable. Dropping it ends the
 /// node as a crash does.
 pub struct NodeCore {
-    pub endpoint: Arc<Endpoint>,
-    pub gossip: Arc<Gossip>,
-    pub protocols: Protocols,
-    pub admitter: Arc<Admitter>,
-    exclusion: Arc<exclusion::ExclusionCheck>,
-    pub state: ClusterState,
-    pub clients: Arc<Followers>,
+    endpoint: Arc<Endpoint>,
+    gossip: Arc<Gossip>,
+    protocols: Protocols,
+    admitter: Arc<Admitter>,
+    /// Whether a peer has reported the removal of this node since a member was last reached. That stays true if the
+    /// peer falls silent or is forgotten. Locked during a check, so that the layers get the results in order.
+    was_removed: Mutex<bool>,
+    state: ClusterState,
+    clients: Arc<Followers>,
     /// The addresses at which the node listens, as bound.
-    pub addresses: Vec<Addr>,
+    addresses: Vec<Addr>,
     /// The same for the broker that its record announces.
-    pub broker_addresses: Vec<Addr>,
-    pub registry: Arc<Registry>,
+    broker_addresses: Vec<Addr>,
+    registry: Arc<Registry>,
     /// The settings in force. Only a reload changes them.
-    pub settings: Mutex<Settings>,
+    settings: Mutex<Settings>,
     /// What gossip advertises of this node. A change holds the lock until gossip has it, so that
     /// both see all changes in the same order.
     profile: Arc<tokio::sync::Mutex<OwnProfile>>,
     /// The addresses of the node in that profile.
-    pub advertised: watch::Sender<Vec<Addr>>,
+    advertised: watch::Sender<Vec<Addr>>,
     /// Those of its broker.
-    pub announced: watch::Sender<Vec<Addr>>,
+    announced: watch::Sender<Vec<Addr>>,
     join_addrs: watch::Sender<Vec<Addr>>,
-    pub requested_joins: Arc<RequestedJoins>,
-    /// Whether the node has joined, or has nothing to join.
-    pub is_ready: watch::Receiver<bool>,
-    /// Wakes those that wait until the node has joined.
-    pub became_ready: Arc<Notify>,
-    pub join_status: Arc<JoinStatus>,
-    pub discovery: Arc<Discovery>,
-    pub search: Arc<ClusterSearch>,
+    requested_joins: Arc<RequestedJoins>,
+    join_status: Arc<JoinStatus>,
+    discovery: Arc<Discovery>,
+    search: Arc<ClusterSearch>,
     search_task: AbortHandle,
     join_task: AbortHandle,
     /// The tasks that run until the calls and streams of a leave have ended.
     tasks: Mutex<JoinSet<()>>,
     /// The certificates of its listeners and of its broker.
-    pub expiry: ExpiryMonitor,
+    expiry: ExpiryMonitor,
     /// Held until the node has ended.
     state_lock: Mutex<Option<StateLock>>,
     is_leaving: AtomicBool,
+    leave_hooks: leave_hooks::LeaveHooks,
 }
 
 impl NodeCore {
-    /// Whether the node has joined, or has nothing to join.
-    pub fn has_joined(&self) -> bool {
-        *self.is_ready.borrow()
+    pub fn endpoint(&self) -> &Arc<Endpoint> {
+        &self.endpoint
     }
 
-    /// Whether a leave has begun.
-    pub fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Relaxed)
+    pub fn gossip(&self) -> &Gossip {
+        &self.gossip
     }
 
-    /// Checks now whether the cluster has excluded the node.
-    pub fn check_exclusion(&self) -> Option<Exclusion> {
-        self.exclusion.run()
+    pub fn protocols(&self) -> &Protocols {
+        &self.protocols
+    }
+
+    pub fn state(&self) -> &ClusterState {
+        &self.state
+    }
+
+    pub fn registry(&self) -> &Arc<Registry> {
+        &self.registry
+    }
+
+    pub fn admitter(&self) -> &Arc<Admitter> {
+        &self.admitter
+    }
+
+    pub fn clients(&self) -> &Followers {
+        &self.clients
+    }
+
+    pub fn join_status(&self) -> &Arc<JoinStatus> {
+        &self.join_status
+    }
+
+    /// Reads the settings in force.
+    pub fn read_settings<T>(&self, read: impl FnOnce(&Settings) -> T) -> T {
+        read(&self.settings.lock())
+    }
+
+    /// Checks the certificates of the node and its broker, and returns the dates of the one that ends first.
+    pub fn check_certificates(&self) -> Option<Validity> {
+        self.expiry.check()
+    }
+
+    /// Joins at `addr`, and does so again whenever the member there is gone.
+    pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
+        self.requested_joins.join(&self.gossip, addr).await
+    }
+
+    /// Returns what each source of addresses has found.
+    pub fn sources(&self) -> Vec<SourceStatus> {
+        self.discovery.statuses()
+    }
+
+    /// Waits for a node that is about to find or to found its cluster. Cancel-safe.
+    pub async fn await_search(&self) {
+        timeout(SEARCH_TIMEOUT, self.search.ended()).await.unwrap_or_default();
+    }
+
+    /// Says what the search for the cluster is waiting for; `None` once the node has its cluster.
+    pub fn search_obstacle(&self) -> Option<String> {
+        self.search.obstacle()
     }
 
     /// Replaces the metadata of the node.
@@ -125,28 +171,17 @@ impl NodeCore {
         }
     }
 
-    /// Runs a task until [`stop_tasks`](Self::stop_tasks), or until the node is dropped.
+    /// Runs a task until the calls and streams of a leave have ended, or until the node is dropped.
     pub fn spawn(&self, task: Boxed<()>) {
         self.tasks.lock().spawn_on(task, self.endpoint.runtime());
     }
+}
 
-    /// Aborts the tasks that watch addresses, keep the node admitted and serve its clients.
-    pub fn stop_tasks(&self) {
-        self.tasks.lock().abort_all();
-    }
-
-    /// Lets another process use the state directory.
-    pub fn unlock_state_dir(&self) {
-        self.state_lock.lock().take();
-    }
-
-    /// Ends the node as dropping it would.
-    pub async fn crash(&self) {
-        self.begin_leave();
-        self.stop_tasks();
-        self.endpoint.close(Duration::ZERO).await;
-        self.protocols.close();
-        self.unlock_state_dir();
+#[cfg(test)]
+impl NodeCore {
+    /// Returns what a test needs to run another join loop.
+    pub(crate) fn join_parts(&self) -> (Arc<Gossip>, Arc<ClusterSearch>, Arc<Discovery>) {
+        (self.gossip.clone(), self.search.clone(), self.discovery.clone())
     }
 }
 

@@ -40,7 +40,7 @@ impl MemberWatch {
     pub(super) fn new(node: &Node, selector: Selector, discovery_end: Instant) -> Self {
         Self {
             members: SyncedMembers::of(node),
-            registry: node.core().registry.clone(),
+            registry: node.core().registry().clone(),
             selector,
             discovery_end,
             is_alone: true,

@@ -47,7 +47,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let mut messages: BTreeMap<String, _> =
         classes.map(|(name, class)| (name.into(), messages(class))).collect();
     messages.entry("bulk".into()).or_default().dispatched = node.endpoint().dispatched();
-    let looking = node.core().search.obstacle();
+    let looking = node.core().search_obstacle();
     json::Status {
         info: self::node(node),
         members: members.chain(replaced.map(|count| ("replaced".into(), count))).collect(),
@@ -63,8 +63,8 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         refusals: node.endpoint().recent_refusals().iter().map(refusal).collect(),
         ticket_expires: operator.ticket_expires().map(|end| end.to_string()),
         certificate_expires: operator.certificate_expires().map(|end| end.to_string()),
-        secrets: node.core().admitter.secret_fingerprints(),
-        issuers: node.core().admitter.count_by_issuer(&live),
+        secrets: node.core().admitter().secret_fingerprints(),
+        issuers: node.core().admitter().count_by_issuer(&live),
         permissive: operator.settings().admission.permissive,
         rumors_lost: metrics.gossip.rumors_lost,
         #[cfg(feature = "typed")]
@@ -75,7 +75,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         singletons: singletons(node),
         #[cfg(not(feature = "typed"))]
         singletons: BTreeMap::new(),
-        joining: looking.is_some() || node.core().join_status.misses_cluster(&others),
+        joining: looking.is_some() || node.core().join_status().misses_cluster(&others),
         looking,
         join_attempts: operator.join_attempts().iter().map(join_attempt).collect(),
         sources: operator.sources().into_iter().map(source).collect(),

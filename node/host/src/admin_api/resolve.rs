@@ -43,9 +43,9 @@ pub(super) fn find_member(node: &Node, text: &str) -> Result<NodeId, ResolveErro
     if is_whole_id(text) {
         return find(text, (node.id(), ""), &[]);
     }
-    let name_in_ticket = |id| node.core().admitter.name_in_ticket(id);
+    let name_in_ticket = |id| node.core().admitter().name_in_ticket(id);
     let members = node.gossip().members();
-    let is_issued = node.core().admitter.is_name_issued(text);
+    let is_issued = node.core().admitter().is_name_issued(text);
     let others = without_false_claims(text, is_issued, node.id(), members, name_in_ticket);
     find(text, (node.id(), &node.name()), &others)
 }

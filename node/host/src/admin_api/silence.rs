@@ -63,7 +63,7 @@ fn is_silent(node: &Node, member: &MemberInfo, has_closed_last: bool) -> bool {
     let rejection = node.endpoint().peer_status(member.node).and_then(|status| status.rejection);
     // Other transports have no stream that a host closes. If its own firewall rejects a datagram, the send fails.
     let has_tcp = member.addresses.iter().any(|addr| {
-        let info = node.core().registry.describe_addr(addr);
+        let info = node.core().registry().describe_addr(addr);
         info.is_ok_and(|info| info.ip_protocol() == Some(IpProtocol::Tcp))
     });
     let has_ended = rejection == Some(Rejection::NoListener) && (has_closed_last || !has_tcp);

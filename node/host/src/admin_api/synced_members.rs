@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
-use rumormill_node::{REMEMBERED, SEARCH_TIMEOUT};
+use rumormill_node::REMEMBERED;
 use rumormill_state::{ClusterState, Member, Selector, View};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
@@ -85,7 +85,7 @@ pub(super) async fn within(
 
 /// Waits for a node that is about to find or to found its cluster, and fails with the reason if it has not. Cancel-safe.
 pub(super) async fn check_has_cluster(node: &Node) -> Result<(), HttpError> {
-    timeout(SEARCH_TIMEOUT, node.core().search.ended()).await.unwrap_or_default();
+    node.core().await_search().await;
     node.protocols().why_not_joined().map_or(Ok(()), |reason| Err(try_again(&reason)))
 }
 
@@ -105,16 +105,15 @@ pub(super) fn check_admitted(node: &Node) -> Result<(), HttpError> {
 pub(super) async fn wait_for_tags(node: &Node) {
     let looking = async {
         let (_, mut members) = node.gossip().watch_records();
-        let join_status = node.core().join_status.clone();
         // A node without an address to join counts as joined while it still dials the members that it remembers.
         tokio::select! {
             biased;
-            () = join_status.first_round() => (),
+            () = node.core().join_status().first_round() => (),
             _ = members.wait_for(|all| all.iter().any(|member| member.status().is_live())) => (),
         }
         node.state().look().await;
     };
-    if node.core().has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
+    if node.core().join_status().has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
         debug!("the members are listed although some have no tags yet");
     }
 }

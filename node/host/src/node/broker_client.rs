@@ -42,7 +42,7 @@ impl Node {
     /// # Errors
     /// As for `connect_broker`.
     pub async fn connect_broker_with(&self, config: ClientConfig) -> Result<Client, ClientError> {
-        let mut brokers = self.0.core.gossip.brokers();
+        let mut brokers = self.gossip().brokers();
         let first_broker = async {
             while self.dialable_brokers().is_empty()
                 && self.named_brokers().is_empty()
@@ -52,7 +52,7 @@ impl Node {
         timeout(config.timeouts.dial, first_broker).await.unwrap_or_default();
         // Over all transports, the node's key is proven by its signature.
         let credentials = SecretKey::generate().credentials().into();
-        let registry = further_transports(&self.0.core.registry)?.with_credentials(credentials);
+        let registry = further_transports(self.core().registry())?.with_credentials(credentials);
         let membership = Arc::new(NodeMembership(self.downgrade()));
         let config = ClientConfig { membership: Some(membership), ..config };
         Ok(Client::connect(registry.into(), [], config).await?)
@@ -96,7 +96,7 @@ impl Node {
     /// Leaves out the addresses for NATS clients.
     fn dialable_brokers(&self) -> Vec<(NodeId, Addr)> {
         let mut brokers = self.brokers();
-        brokers.retain(|(_, addr)| self.0.core.registry.contains(addr.scheme()));
+        brokers.retain(|(_, addr)| self.core().registry().contains(addr.scheme()));
         brokers
     }
 }

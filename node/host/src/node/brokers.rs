@@ -17,9 +17,10 @@ use crate::config::NatsListener;
 impl Node {
     pub(super) fn known_brokers(&self) -> Vec<(NodeId, Addr)> {
         let policy = self.broker_policy();
-        let mut brokers = self.0.core.gossip.brokers().borrow().clone();
+        let mut brokers = self.gossip().brokers().borrow().clone();
         brokers.retain(|(_, addr)| self.may_dial_broker(&policy, addr));
-        brokers.extend(self.0.core.announced.borrow().iter().map(|addr| (self.id(), addr.clone())));
+        let own = self.core().announced().borrow().clone();
+        brokers.extend(own.into_iter().map(|addr| (self.id(), addr)));
         let rank = self.broker_rank();
         brokers.sort_by_cached_key(|(node, _)| rank(*node));
         brokers
@@ -28,7 +29,7 @@ impl Node {
     /// Returns the key by which all members order the brokers: the start of their nodes. The clients of a
     /// broker that restarts move to the next one and stay there, so later clients have to go there, too.
     pub(super) fn broker_rank(&self) -> impl Fn(NodeId) -> (u64, NodeId) + use<> {
-        let (own, others) = self.0.core.gossip.watch_records();
+        let (own, others) = self.gossip().watch_records();
         move |node| {
             let start = |member: &MemberInfo| (member.node == node).then_some(member.version.epoch);
             let of_own = start(&own.borrow());
@@ -39,9 +40,9 @@ impl Node {
     /// Returns the brokers of other members that may be dialled only at the allowed addresses of a name.
     pub(super) fn named_brokers(&self) -> Vec<(NodeId, Addr, HostPort)> {
         let policy = self.broker_policy();
-        let brokers = self.0.core.gossip.brokers().borrow().clone();
+        let brokers = self.gossip().brokers().borrow().clone();
         let with_name = |(node, addr): (NodeId, Addr)| {
-            let transport = self.0.core.registry.transport(addr.scheme()).ok()?;
+            let transport = self.core().registry().transport(addr.scheme()).ok()?;
             let name = policy.check_unresolved(&addr, &transport).ok()??;
             Some((node, addr, name))
         };
@@ -77,15 +78,16 @@ impl Node {
     }
 
     fn broker_policy(&self) -> DialPolicy {
-        DialPolicy { schemes: None, ..self.0.core.settings.lock().reach.policy() }
+        let policy = self.core().read_settings(|settings| settings.reach.policy());
+        DialPolicy { schemes: None, ..policy }
     }
 
     /// Whether clients may dial an address that another member has announced.
     fn may_dial_broker(&self, policy: &DialPolicy, addr: &Addr) -> bool {
-        match self.0.core.registry.transport(addr.scheme()) {
+        match self.core().registry().transport(addr.scheme()) {
             Ok(transport) => policy.check(addr, &transport).is_ok(),
             Err(_) => {
-                NatsListener::of(&self.0.core.registry, addr.scheme()) == Some(NatsListener::Tcp)
+                NatsListener::of(self.core().registry(), addr.scheme()) == Some(NatsListener::Tcp)
                     && policy.allows(addr, &Caps::STREAM).is_ok()
             }
         }
@@ -94,18 +96,14 @@ impl Node {
     /// Keeps the hosted broker informed of the members, since its topics admit the live ones by default.
     pub(super) fn admit_members_to_broker(&self) {
         let Some(broker) = self.broker().cloned() else { return };
-        let (_, mut others) = self.0.core.gossip.watch_records();
-        let became_ready = self.0.core.became_ready.clone();
-        let is_ready = self.0.core.is_ready.clone();
+        let (_, mut others) = self.gossip().watch_records();
+        let join_status = self.core().join_status().clone();
         let id = self.id();
         let follow = async move {
             loop {
-                let ready = became_ready.notified();
-                let mut members = ClusterMembers {
-                    live: [id].into(),
-                    is_joining: !*is_ready.borrow(),
-                    ..ClusterMembers::default()
-                };
+                let is_joining = !join_status.has_joined();
+                let mut members =
+                    ClusterMembers { live: [id].into(), is_joining, ..ClusterMembers::default() };
                 for member in others.borrow_and_update().iter() {
                     let set = match member.standing {
                         MemberStatus::Alive | MemberStatus::Suspected => &mut members.live,
@@ -118,22 +116,22 @@ impl Node {
                 tokio::select! {
                     biased;
                     changed = others.changed() => if changed.is_err() { return },
-                    () = ready => (),
+                    () = join_status.wait_until_joined(), if is_joining => (),
                 }
             }
         };
-        self.0.core.spawn(boxed(follow));
-        self.0.core.spawn(boxed(warn_of_older_broker(self.downgrade())));
+        self.core().spawn(boxed(follow));
+        self.core().spawn(boxed(warn_of_older_broker(self.downgrade())));
         #[cfg(feature = "nats")]
-        self.0.core.spawn(boxed(self.follow_brokers()));
+        self.core().spawn(boxed(self.follow_brokers()));
     }
 
     /// Returns a task that tells the NATS clients of the hosted broker where the brokers are that share
     /// its messages.
     #[cfg(feature = "nats")]
     fn follow_brokers(&self) -> impl Future<Output = ()> + use<> {
-        let mut others = self.0.core.gossip.brokers();
-        let mut own = self.0.core.announced.subscribe();
+        let mut others = self.gossip().brokers();
+        let mut own = self.core().announced();
         let mut peers = self.broker().map(|broker| broker.uplink_peers());
         let node = self.downgrade();
         self.set_connect_urls();

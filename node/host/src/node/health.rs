@@ -51,12 +51,6 @@ pub(super) const HEALTH: &[Family<Health>] = families! { |health|
         Vec::from_iter(health.sources.iter().map(|(source, is_failing)| (source, *is_failing)));
 };
 
-impl Node {
-    pub(crate) fn is_degraded(&self) -> bool {
-        self.gossip().degraded_members().contains(&self.id())
-    }
-}
-
 impl Health {
     pub(super) fn of(node: &Node) -> Self {
         let members = node.gossip().members();
@@ -64,11 +58,11 @@ impl Health {
         let unreachable =
             verdicts.iter().filter(|(_, it)| it.fault == Some(RouteFault::Unreachable));
         // A series that begins at zero shows on a graph when the fault began.
-        let usual = node.0.core.addresses.iter().map(|addr| addr.scheme()).chain([RELAY]);
+        let usual = node.core().addresses().iter().map(|addr| addr.scheme()).chain([RELAY]);
         let found =
             fallbacks(&verdicts).into_iter().map(|(transport, members)| (transport, members.len()));
         let mut health = Self {
-            is_degraded: node.is_degraded(),
+            is_degraded: node.core().is_degraded(),
             is_draining: node.operator().why_not_ready() == Some(NotReady::Draining),
             degraded: node
                 .gossip()

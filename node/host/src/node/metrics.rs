@@ -46,11 +46,11 @@ pub(super) fn node_page(node: &Node) -> String {
     let operator = node.operator();
     let admission = AdmissionMetrics {
         ticket_expires: operator.ticket_expires(),
-        ticket_lifetime: node.0.core.admitter.own_lifetime(),
-        revoked: Some(node.0.core.admitter.revoked_count()),
+        ticket_lifetime: node.core().admitter().own_lifetime(),
+        revoked: Some(node.core().admitter().revoked_count()),
         ..AdmissionMetrics::default()
     };
-    let admission = admission.with_certificate(node.0.core.expiry.check());
+    let admission = admission.with_certificate(node.core().check_certificates());
     #[cfg(feature = "typed")]
     let shards = page(super::shards::SHARDS, &node.shard_stats())
         + &page(super::shards::SINGLETONS, &node.singleton_stats());
@@ -60,11 +60,11 @@ pub(super) fn node_page(node: &Node) -> String {
         + &page(POOL, node.endpoint().pool())
         + &page(KEY_EXCHANGE, node.endpoint())
         + &page(HEALTH, &Health::of(node))
-        + &page(BROADCAST, &node.0.core.gossip.counters())
+        + &page(BROADCAST, &node.gossip().counters())
         + &page(GAPS, node.gossip())
-        + &page(PROTOCOLS, &node.0.core.protocols.stats())
-        + &page(CLIENTS, &node.0.core.clients)
-        + &page(STATE, &node.0.core.state.stats())
+        + &page(PROTOCOLS, &node.protocols().stats())
+        + &page(CLIENTS, node.core().clients())
+        + &page(STATE, &node.state().stats())
         + &shards
         + &admission.page()
 }

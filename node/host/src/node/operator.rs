@@ -4,11 +4,10 @@ use std::time::Duration;
 #[cfg(feature = "admin")]
 use std::{net::SocketAddr, path::PathBuf};
 
-use rumormill_gossip::{Exclusion, JoinError, KeyConflict};
+use rumormill_gossip::{JoinError, KeyConflict};
 use rumormill_identity::Timestamp;
 use rumormill_node::NodeCore;
 use rumormill_registry::Registry;
-use rumormill_state::Readiness;
 use rumormill_transport_api::{Addr, Delivery, NodeId, Transport};
 use tokio::time::timeout;
 
@@ -45,20 +44,20 @@ pub struct Operator<'a>(pub(super) &'a Node);
 impl<'a> Operator<'a> {
     /// The name of the node's cluster.
     pub fn cluster(self) -> &'a str {
-        self.core().endpoint.cluster()
+        self.0.endpoint().cluster()
     }
 
     /// The addresses that the node advertises to the other members now, the best first: the
     /// configured ones, or else those at which it listens. There, the addresses of this machine
     /// stand for an unspecified one (`0.0.0.0`, `[::]`), and change with them.
     pub fn advertised(self) -> Vec<Addr> {
-        self.core().advertised.borrow().clone()
+        self.core().advertised()
     }
 
     /// The addresses at which the hosted broker listens, as bound; empty if there is none.
     #[cfg(feature = "broker")]
     pub fn broker_addresses(self) -> Vec<Addr> {
-        self.core().broker_addresses.clone()
+        self.core().broker_addresses().to_vec()
     }
 
     /// Whether the node takes part in the cluster: it listens, has not left, has found or founded its
@@ -70,28 +69,11 @@ impl<'a> Operator<'a> {
     /// Why the node is not [ready](Self::is_ready); `None` if it is. Of several reasons, this is the one that
     /// has to be fixed first.
     pub fn why_not_ready(self) -> Option<NotReady> {
-        let core = self.core();
-        let has_joined = core.has_joined();
-        if core.is_leaving() || core.gossip.is_over() {
-            return Some(NotReady::Leaving);
-        }
-        // Checked now, so that a publish right after this call agrees with its result.
-        let exclusion = core.check_exclusion();
-        Some(match self.0.state().local().readiness() {
-            _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
-            _ if core.admitter.own_denial().is_some() => NotReady::TicketInvalid,
-            _ if exclusion.is_some() || core.join_status.is_cut_off() => NotReady::Refused,
-            _ if !has_joined && core.join_status.was_refused() => NotReady::Refused,
-            _ if !has_joined => NotReady::Joining,
-            Readiness::Ready if !core.search.has_cluster() => NotReady::Joining,
-            Readiness::Ready => return None,
-            Readiness::Draining => NotReady::Draining,
-            Readiness::Degraded if self.0.is_degraded() => NotReady::Degraded,
-            Readiness::Degraded => NotReady::DegradedByProgram,
+        match self.core().why_not_ready() {
             #[cfg(feature = "admin")]
-            _ if self.0.is_unhealthy() => NotReady::Unhealthy,
-            _ => NotReady::Starting,
-        })
+            Some(NotReady::Starting) if self.0.is_unhealthy() => Some(NotReady::Unhealthy),
+            reason => reason,
+        }
     }
 
     /// Joins the cluster of the node at `addr`, in addition to the configured addresses: see
@@ -106,19 +88,18 @@ impl<'a> Operator<'a> {
     /// If the future is dropped, a conn to the node at `addr` may stay open, and that node may
     /// still send the members that it knows.
     pub async fn join(self, addr: &Addr) -> Result<NodeId, JoinError> {
-        let core = self.core();
-        core.requested_joins.join(&core.gossip, addr).await
+        self.core().join(addr).await
     }
 
     /// The last attempt to join at each address of [`Settings::join`], the latest first.
     /// At most 256 are remembered.
     pub fn join_attempts(self) -> Vec<JoinAttempt> {
-        self.core().join_status.last_attempts()
+        self.core().join_status().last_attempts()
     }
 
     /// What each source of [`Settings::discover`] has found. Empty once the node has left.
     pub fn sources(self) -> Vec<SourceStatus> {
-        self.core().discovery.statuses()
+        self.core().sources()
     }
 }
 
@@ -126,7 +107,7 @@ impl<'a> Operator<'a> {
 impl<'a> Operator<'a> {
     /// The settings that are in force.
     pub fn settings(self) -> Settings {
-        self.core().settings.lock().clone()
+        self.core().read_settings(Settings::clone)
     }
 
     /// Returns the keys that [`reload`](Self::reload) would change.
@@ -179,7 +160,7 @@ impl<'a> Operator<'a> {
 
     /// The transports of the node.
     pub fn registry(self) -> &'a Registry {
-        &self.core().registry
+        self.core().registry()
     }
 }
 
@@ -191,8 +172,8 @@ impl Operator<'_> {
     /// # Errors
     /// [`InviteError`].
     pub fn invite(self, valid_for: Duration) -> Result<Invitation, InviteError> {
-        let preset = self.core().settings.lock().node.preset;
-        self.core().admitter.invite(valid_for, preset, self.addresses_to_invite())
+        let preset = self.core().read_settings(|settings| settings.node.preset);
+        self.core().admitter().invite(valid_for, preset, self.addresses_to_invite())
     }
 
     /// Cancels an invitation of this node by its [`id`](Invitation::id), and returns once that is on the disk.
@@ -203,7 +184,7 @@ impl Operator<'_> {
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
     pub async fn cancel_invitation(self, id: NodeId) -> Result<OpenInvitation, CancelError> {
-        self.core().admitter.cancel(id).await
+        self.core().admitter().cancel(id).await
     }
 
     /// Cancels all invitations of this node, even those that it has no record of, and returns those that
@@ -215,7 +196,7 @@ impl Operator<'_> {
     /// # Cancel safety
     /// Dropping the future may or may not prevent it.
     pub async fn cancel_all_invitations(self) -> Result<Vec<OpenInvitation>, CancelError> {
-        self.core().admitter.cancel_all().await
+        self.core().admitter().cancel_all().await
     }
 
     /// Lists the open invitations of this node, and the tickets and removals that it knows.
@@ -239,24 +220,24 @@ impl Operator<'_> {
     /// Dropping the future may or may not prevent it.
     pub async fn remove(self, member: NodeId) -> Result<Removal, RemoveError> {
         let removal = self.core().admission().remove(member).await?;
-        self.core().gossip.recheck_tickets().await;
+        self.0.gossip().recheck_tickets().await;
         let unlisted =
             self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
         drop(timeout(Duration::from_secs(1), unlisted).await);
         // After a restart, the member may be remembered without being listed.
-        self.core().gossip.removals().send(member).ok();
+        self.0.gossip().removals().send(member).ok();
         Ok(removal)
     }
 
     /// When the ticket of this node ends, unless it is renewed; `None` if the cluster has no tickets.
     pub fn ticket_expires(self) -> Option<Timestamp> {
-        self.core().admitter.own_ticket().map(|ticket| Timestamp(ticket.not_after))
+        self.core().admitter().own_ticket().map(|ticket| Timestamp(ticket.not_after))
     }
 
     /// When the next certificate of this node or its broker ends; `None` if none was read from a file. One
     /// whose renewal is overdue takes precedence.
     pub fn certificate_expires(self) -> Option<Timestamp> {
-        self.core().expiry.check().map(|dates| dates.end)
+        self.core().check_certificates().map(|dates| dates.end)
     }
 
     /// Returns the result of the latest change of the broker's certificate files, once.
@@ -283,7 +264,7 @@ impl Operator<'_> {
     /// Waits until another process continues with this node's key, and this one has ended because
     /// of it: see [`Gossip::key_conflict`](rumormill_gossip::Gossip::key_conflict).
     pub async fn key_conflict(self) -> KeyConflict {
-        self.core().gossip.key_conflict().await
+        self.0.gossip().key_conflict().await
     }
 }
 
@@ -291,10 +272,10 @@ impl Operator<'_> {
 impl Operator<'_> {
     /// The metrics of the node at this moment. [`Node::prometheus`] returns them as text, and further ones.
     pub fn metrics(self) -> Metrics {
-        let mut members = self.core().gossip.members();
+        let mut members = self.0.gossip().members();
         let replaced = super::replaced::successors(self.0, &members);
         members.retain(|member| !replaced.contains_key(&member.node));
-        Metrics::of(&self.core().endpoint, &self.core().gossip, &members)
+        Metrics::of(self.0.endpoint(), self.0.gossip(), &members)
     }
 
     /// The path of the Unix socket that the node's admin API has made; `None` if there is none, or

@@ -21,12 +21,12 @@ impl Node {
             self.0.tokens.send_replace(loaded.checked.tokens.clone());
             Ok(())
         };
-        self.0.core.reload(loaded, commit).await
+        self.core().reload(loaded, commit).await
     }
 
     /// Applies what must not wait for the restart, or for the repair, of a configuration that was refused.
     pub(super) fn take_revocations_and_tokens(&self, refused: &Loaded) {
-        self.0.core.admitter.take_revocations(refused);
+        self.core().admitter().take_revocations(refused);
         let in_force = self.operator().settings();
         let (edited, read) = (&refused.settings.admin, refused.checked.tokens.clone());
         self.0.tokens.send_if_modified(|tokens| tokens.renew(&in_force.admin, edited, read));
@@ -34,7 +34,7 @@ impl Node {
 
     /// Refuses the reload of a node that has left.
     fn check_running(&self, loaded: &Loaded) -> Result<(), ReloadError> {
-        if self.0.core.is_leaving() { Err(ReloadError::Over) } else { self.check_key(loaded) }
+        if self.core().is_leaving() { Err(ReloadError::Over) } else { self.check_key(loaded) }
     }
 
     /// Refuses another key, since the key is the identity of the node.

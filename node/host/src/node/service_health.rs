@@ -61,7 +61,7 @@ impl Node {
 
     /// Whether a service reports its health, or is expected to.
     pub(crate) fn has_service(&self) -> bool {
-        self.has_health_reports() || self.0.core.settings.lock().node.health_ttl.is_some()
+        self.has_health_reports() || self.expects_health_reports()
     }
 
     /// Begins or ends the drain of an operator. Blocks while it writes to the state directory.
@@ -92,10 +92,11 @@ impl Node {
     /// Whether the node expects reports, and has none that is valid.
     pub(crate) fn is_unhealthy(&self) -> bool {
         let is_valid = self.0.service_health.last.lock().as_ref().map(Report::is_valid);
-        is_valid.map_or_else(
-            || self.0.core.settings.lock().node.health_ttl.is_some(),
-            |is_valid| !is_valid,
-        )
+        is_valid.map_or_else(|| self.expects_health_reports(), |is_valid| !is_valid)
+    }
+
+    fn expects_health_reports(&self) -> bool {
+        self.core().read_settings(|settings| settings.node.health_ttl.is_some())
     }
 
     fn apply_health(&self, cause: &str) {

@@ -45,12 +45,12 @@ impl Node {
         let name = placement.name().to_owned();
         let core = self.core();
         let (shards, hosted, task) =
-            Shards::start(&core.endpoint, self.state(), self.protocols(), placement, load)?;
+            Shards::start(core.endpoint(), self.state(), self.protocols(), placement, load)?;
         let leaving = hosted.clone();
         let leave = async move |_node, deadline| Ok(leaving.leave(deadline).await?);
         self.before_leave(&format!("shards/{name}"), leave).map_err(|_| ShardsError::Leaving)?;
         core.spawn(task);
-        core.spawn(boxed(report_drops(core.gossip.watch_incidents(), hosted.clone())));
+        core.spawn(boxed(report_drops(self.gossip().watch_incidents(), hosted.clone())));
         self.0.shards.0.lock().push((name, hosted));
         Ok(shards)
     }

@@ -77,7 +77,6 @@ async fn start_on_endpoint(
         key: loaded.files.key.clone(),
         tokens: watch::Sender::new(loaded.checked.tokens.clone()),
         last_reload: Mutex::default(),
-        leave_hooks: super::leave_hooks::LeaveHooks::new(),
         #[cfg(feature = "typed")]
         shards: Default::default(),
         shutdown_report: OnceCell::new(),

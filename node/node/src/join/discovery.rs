@@ -17,7 +17,7 @@ use super::{
 };
 
 /// The sources of a node. Each has a task, which asks it when the join loop wants that.
-pub struct Discovery {
+pub(crate) struct Discovery {
     pub(super) screen: Arc<Screen>,
     advertised: watch::Receiver<Vec<Addr>>,
     /// `None` once the node has stopped.
@@ -114,7 +114,7 @@ impl Discovery {
     }
 
     /// Returns what each source has found.
-    pub fn statuses(&self) -> Vec<SourceStatus> {
+    pub(crate) fn statuses(&self) -> Vec<SourceStatus> {
         self.handles().iter().map(|source| source.status()).collect()
     }
 

@@ -85,7 +85,7 @@ impl JoinLoop {
         self.looks.turns = self.looks.turns.wrapping_add(1);
         // Nodes that have never joined cannot share turns, and there may be many of them.
         let is_skipped =
-            !*self.ready_sender.borrow() && !self.looks.turns.is_multiple_of(UNJOINED_TURNS);
+            !self.status.has_joined() && !self.looks.turns.is_multiple_of(UNJOINED_TURNS);
         // A refusal costs both sides a handshake, so only the rounds repeat it, with their back-off.
         if is_skipped || (has_rounds && self.status.was_refused()) {
             return;

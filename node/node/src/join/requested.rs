@@ -16,11 +16,11 @@ use crate::member_lookup::find;
 
 /// Each address with the member that was last reached there, the oldest first.
 #[derive(Default)]
-pub struct RequestedJoins(watch::Sender<VecDeque<(Addr, NodeId)>>);
+pub(crate) struct RequestedJoins(watch::Sender<VecDeque<(Addr, NodeId)>>);
 
 impl RequestedJoins {
     /// Joins at `addr`, and remembers it for when that member fails or leaves.
-    pub async fn join(&self, gossip: &Gossip, addr: &Addr) -> Result<NodeId, JoinError> {
+    pub(crate) async fn join(&self, gossip: &Gossip, addr: &Addr) -> Result<NodeId, JoinError> {
         let node = gossip.join(addr).await?;
         self.0.send_modify(|joins| {
             joins.retain(|(other, _)| other != addr);

@@ -30,7 +30,7 @@ use self::{
 use super::{Discovery, JoinStatus, saved_members};
 
 /// The search of a node for its cluster. It ends once, and never begins again.
-pub struct ClusterSearch {
+pub(crate) struct ClusterSearch {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
     status: Arc<JoinStatus>,
@@ -79,12 +79,12 @@ impl ClusterSearch {
     }
 
     /// Whether the node has found or founded its cluster.
-    pub fn has_cluster(&self) -> bool {
+    pub(crate) fn has_cluster(&self) -> bool {
         *self.has_cluster.borrow()
     }
 
     /// Waits until the node has found or founded its cluster. Cancel-safe.
-    pub async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         let ended = self.ended.notified();
         if !self.has_cluster() {
             ended.await;
@@ -92,7 +92,7 @@ impl ClusterSearch {
     }
 
     /// Says what the node is waiting for; `None` once it has its cluster.
-    pub fn obstacle(&self) -> Option<String> {
+    pub(crate) fn obstacle(&self) -> Option<String> {
         let obstacle = self.rules.lock().as_ref()?.obstacle(Instant::now());
         let failure = || self.status.last_failure().or_else(|| self.discovery.problem());
         Some(match obstacle {
@@ -218,6 +218,6 @@ fn is_ephemeral(registry: &Registry, addr: &Addr) -> bool {
 
 /// How long to wait for the end of a search. That is enough for a node that founds its cluster.
 #[doc(hidden)]
-pub const SEARCH_TIMEOUT: Duration = DISCOVERY_WAIT.saturating_add(Duration::from_secs(1));
+pub(crate) const SEARCH_TIMEOUT: Duration = DISCOVERY_WAIT.saturating_add(Duration::from_secs(1));
 /// A search that takes so long is logged.
 const WARN_AFTER: Duration = Duration::from_secs(30);

@@ -13,14 +13,19 @@ use rumormill_primitives::{
     sync::{Mutex, MutexGuard},
 };
 use rumormill_transport_api::{Addr, NodeId, hide_passwords};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{SetOnce, watch},
+    time::Instant,
+};
 use tracing::{debug, info, warn};
 
 use super::{is_alone, reason::Reason};
 
 /// What became of the attempts to join. The join loop writes it, and the node's users read it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct JoinStatus {
+    /// Wakes its waiters in an order that a seed repeats, which a `watch` channel would not.
+    has_joined: SetOnce<()>,
     is_cut_off: AtomicBool,
     is_revoked: AtomicBool,
     has_had_round: watch::Sender<bool>,
@@ -100,7 +105,7 @@ impl JoinStatus {
     }
 
     /// Whether the last attempts show that the cluster does not admit this node.
-    pub fn was_refused(&self) -> bool {
+    pub(crate) fn was_refused(&self) -> bool {
         let attempts = self.attempts();
         let reasons = || attempts.by_address.values().filter_map(|it| it.outcome.as_ref().err());
         // Another cluster may have taken one address, while the seed at another is only late.
@@ -125,6 +130,21 @@ impl JoinStatus {
         self.is_cut_off() || (is_left_out && self.attempts().by_address.values().any(has_failed))
     }
 
+    /// Whether the node has joined, or has nothing to join.
+    pub fn has_joined(&self) -> bool {
+        self.has_joined.initialized()
+    }
+
+    /// Waits until that is so. Cancel-safe.
+    pub async fn wait_until_joined(&self) {
+        self.has_joined.wait().await;
+    }
+
+    pub(super) fn set_has_joined(&self) {
+        // A node joins again after it has been alone, and stays joined meanwhile.
+        self.has_joined.set(()).unwrap_or_default();
+    }
+
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
     pub async fn first_round(&self) {
         drop(self.has_had_round.subscribe().wait_for(|has_had_round| *has_had_round).await);
@@ -135,7 +155,7 @@ impl JoinStatus {
     }
 
     /// Whether the cluster refuses this node, which was a member before.
-    pub fn is_cut_off(&self) -> bool {
+    pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off.load(Relaxed)
     }
 
@@ -230,18 +250,12 @@ impl JoinStatus {
     }
 }
 
-impl Default for JoinStatus {
+impl Default for Attempts {
     fn default() -> Self {
-        let attempts = Attempts {
+        Self {
             by_address: BTreeMap::new(),
             unlogged: BTreeSet::new(),
             limiter: LogLimiter::new(MAX_ATTEMPTS),
-        };
-        Self {
-            is_cut_off: AtomicBool::new(false),
-            is_revoked: AtomicBool::new(false),
-            has_had_round: watch::Sender::new(false),
-            attempts: Mutex::new(attempts),
         }
     }
 }

@@ -43,63 +43,54 @@ async fn start(name: &str) -> Arc<NodeCore> {
     starting.finish::<Box<dyn Error>>(listening, &loaded.settings, Vec::new()).unwrap().0
 }
 
-/// Returns a join loop for a node that has none of its own, and whether it has joined.
-fn join_loop(
-    node: &NodeCore,
-    names: &[&str],
-    slow: Vec<Addr>,
-) -> (JoinLoop, watch::Receiver<bool>) {
-    let (status, discovery) = (node.join_status.clone(), node.discovery.clone());
-    let (ready_sender, is_ready) = watch::channel(false);
+/// Returns a join loop for a node that has none of its own, and its status.
+fn join_loop(node: &NodeCore, names: &[&str], slow: Vec<Addr>) -> (JoinLoop, Arc<JoinStatus>) {
+    let status = Arc::<JoinStatus>::default();
+    let (gossip, search, discovery) = node.join_parts();
     let join_loop = JoinLoop {
         rng: rand::make_rng(),
         looks: Looks::new(),
-        search: node.search.clone(),
-        endpoint: node.endpoint.clone(),
-        gossip: node.gossip.clone(),
+        search,
+        endpoint: node.endpoint().clone(),
+        gossip,
         lookups: Lookups::new(Arc::new(NameServer(slow)), status.clone(), 3 * SECOND),
         discovery: discovery.clone(),
         gains: Gains::of(discovery),
         own_addrs: OwnAddressReader {
-            bound: node.addresses.clone().into(),
-            advertised: watch::channel(node.advertised.borrow().clone()).1,
+            bound: node.addresses().into(),
+            advertised: watch::channel(node.advertised()).1,
         },
         join_addrs: watch::channel(names.iter().copied().map(addr).collect()).1,
-        ready_sender,
-        status,
+        status: status.clone(),
         requested: Arc::default(),
         last_reached: BTreeMap::new(),
     };
-    (join_loop, is_ready)
+    (join_loop, status)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_name_is_joined_although_its_look_up_takes_longer_than_a_dial_may() {
     let (first, second) = (start("slow-first").await, start("slow-second").await);
     let node = start("slow-joiner").await;
-    let (mut join_loop, _) =
-        join_loop(&node, &[], [first.addresses.clone(), second.addresses.clone()].concat());
+    let (mut join_loop, status) =
+        join_loop(&node, &[], [first.addresses(), second.addresses()].concat());
     assert_eq!(join_loop.join_round(&[addr("slow")]).await, JoinOutcome::Joined);
-    assert_eq!(node.gossip.live_members().len(), 2, "both addresses are joined");
-    assert!(node.join_status.last_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
+    assert_eq!(node.gossip().live_members().len(), 2, "both addresses are joined");
+    assert!(status.last_attempts().iter().all(|attempt| attempt.outcome.is_ok()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_address_does_not_wait_behind_a_name_not_even_for_its_retries() {
     let node = start("early-joiner").await;
-    let (join_loop, mut is_ready) = join_loop(&node, &["down", "late-seed"], Vec::new());
+    let (join_loop, status) = join_loop(&node, &["down", "late-seed"], Vec::new());
     tokio::spawn(join_loop.run());
-    assert!(timeout(4 * SECOND, is_ready.wait_for(|it| *it)).await.is_err());
+    assert!(timeout(4 * SECOND, status.wait_until_joined()).await.is_err());
     let is_slow = |attempt: &JoinAttempt| {
         attempt.outcome.as_ref().is_err_and(|why| why.contains("still waiting"))
     };
-    assert!(
-        node.join_status.last_attempts().iter().any(is_slow),
-        "{:?}",
-        node.join_status.last_attempts()
-    );
+    assert!(status.last_attempts().iter().any(is_slow), "{:?}", status.last_attempts());
     let _seed = start("late-seed").await;
-    assert!(timeout(16 * SECOND, is_ready.wait_for(|it| *it)).await.is_ok());
+    assert!(timeout(16 * SECOND, status.wait_until_joined()).await.is_ok());
 }
 
 #[tokio::test]

@@ -14,7 +14,10 @@ use rumormill_gossip::{Event, Profile, ProfileError};
 use rumormill_primitives::task::boxed;
 use rumormill_transport_api::{Addr, LocalFault};
 use tokio::{
-    sync::broadcast::{self, error::RecvError},
+    sync::{
+        broadcast::{self, error::RecvError},
+        watch,
+    },
     task::spawn_blocking,
     time::{Instant, MissedTickBehavior, interval},
 };
@@ -29,6 +32,26 @@ use crate::addresses::{
 };
 
 impl NodeCore {
+    /// The addresses at which the node listens, as bound.
+    pub fn addresses(&self) -> &[Addr] {
+        &self.addresses
+    }
+
+    /// The same for the broker that its record announces.
+    pub fn broker_addresses(&self) -> &[Addr] {
+        &self.broker_addresses
+    }
+
+    /// Returns the addresses of the node that its record has.
+    pub fn advertised(&self) -> Vec<Addr> {
+        self.advertised.borrow().clone()
+    }
+
+    /// Watches the addresses of the broker that the record has.
+    pub fn announced(&self) -> watch::Receiver<Vec<Addr>> {
+        self.announced.subscribe()
+    }
+
     pub(super) fn bound(&self) -> Bound<'_> {
         Bound { node: &self.addresses, broker: &self.broker_addresses, registry: &self.registry }
     }
@@ -73,7 +96,7 @@ impl NodeCore {
     /// Returns the advertised addresses, and then those of uplinks for which the record has no room. A node that
     /// invites the first member cannot know yet which of them that member reaches.
     pub fn addresses_for_joiners(&self) -> Vec<Addr> {
-        let mut addrs = self.advertised.borrow().clone();
+        let mut addrs = self.advertised();
         if !self.bound().has_unspecified() || !self.settings.lock().advertise.is_empty() {
             return addrs;
         }

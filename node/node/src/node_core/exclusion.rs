@@ -4,32 +4,15 @@
 //! not signed, and one peer may be misconfigured. So members that admit the node outweigh them, and silence proves
 //! nothing: a node in a partition goes on.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Weak, time::Duration};
 
-use rumormill_endpoint::{Denied, Endpoint, Rejection};
-use rumormill_gossip::{Exclusion, Gossip, MemberStatus};
-use rumormill_primitives::sync::Mutex;
-use rumormill_protocol::Protocols;
+use rumormill_endpoint::{Denied, Rejection};
+use rumormill_gossip::{Exclusion, MemberStatus};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::{
-    admission::Admitter,
-    join::JoinStatus,
-    member_lookup::{MAX_FAILURE_SPREAD, member_ids},
-};
-
-/// Decides on the exclusion of a node. It does not keep the node running.
-pub(super) struct ExclusionCheck {
-    endpoint: Arc<Endpoint>,
-    gossip: Arc<Gossip>,
-    protocols: Protocols,
-    admitter: Arc<Admitter>,
-    join_status: Arc<JoinStatus>,
-    /// Whether a peer has reported the removal since a member was last reached. That stays true if the peer falls
-    /// silent or is forgotten. Locked during a check, so that the layers get the results in order.
-    was_removed: Mutex<bool>,
-}
+use super::NodeCore;
+use crate::member_lookup::{MAX_FAILURE_SPREAD, member_ids};
 
 /// The other members that have not left, or failed long before the refusals, by what their conns and dials show.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,36 +25,20 @@ struct Answers {
     silent: usize,
 }
 
-impl ExclusionCheck {
-    pub(super) fn new(
-        endpoint: &Arc<Endpoint>,
-        gossip: &Arc<Gossip>,
-        protocols: &Protocols,
-        admitter: &Arc<Admitter>,
-        join_status: &Arc<JoinStatus>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            endpoint: endpoint.clone(),
-            gossip: gossip.clone(),
-            protocols: protocols.clone(),
-            admitter: admitter.clone(),
-            join_status: join_status.clone(),
-            was_removed: Mutex::new(false),
-        })
-    }
-
+impl NodeCore {
     /// Checks again and again, since neither the end of a ticket nor a refused dial causes an event.
-    pub(super) async fn repeat(self: Arc<Self>) {
+    pub(super) async fn follow_exclusion(node: Weak<Self>) {
         let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.run();
+            let Some(node) = node.upgrade() else { return };
+            node.check_exclusion();
         }
     }
 
     /// Returns the present exclusion, and has the layers follow it.
-    pub(super) fn run(&self) -> Option<Exclusion> {
+    pub(super) fn check_exclusion(&self) -> Option<Exclusion> {
         let mut was_removed = self.was_removed.lock();
         let before = self.gossip.exclusion();
         let own_denial = self.admitter.lasting_denial();

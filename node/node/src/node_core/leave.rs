@@ -1,47 +1,105 @@
-//! The steps of a leave that concern the cluster: the hand-over of keys, the last messages, and the close.
+//! The order of a leave: the node finishes the work that it has accepted, and then tells the members.
 
-use std::{future::pending, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{future::pending, pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use rumormill_endpoint::{Class, CloseReport};
 use rumormill_gossip::{LeaveReport, MemberStatus};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
-use super::NodeCore;
+use super::{DrainReport, NodeCore};
 use crate::join::SEARCH_TIMEOUT;
 
 /// The times of a leave.
 #[derive(Clone, Copy)]
-pub struct Schedule {
-    pub allowed: Duration,
+struct Schedule {
+    allowed: Duration,
     /// When the leave stops waiting for calls and streams.
-    pub drain_end: Instant,
+    drain_end: Instant,
     deadline: Instant,
 }
 
-/// How a node has told the members that it leaves.
-#[non_exhaustive]
-pub struct Departure {
-    pub leave: Option<LeaveReport>,
-    /// Whether the last changes of its state and of shared values were passed on in time.
-    pub is_flushed: bool,
-    /// The topic messages, rumors and changes of shared values that no member is known to have.
-    pub unheard: (u64, u64, u64),
-}
-
 impl NodeCore {
+    /// Leaves the cluster within the time `allowed`. It waits for each part that has accepted work, and a part
+    /// comes before those to which it may give work. If the future is dropped, the next call continues the leave.
+    ///
+    /// The other arguments end what the caller runs beside the node. Each is first polled or called at its step:
+    ///
+    /// 1. `open_calls` waits for the calls that other processes have made through this node.
+    /// 2. `stop_broker` gets its time limit, and returns whether the broker has delivered everything.
+    /// 3. `last_calls` refuses further calls of those processes, and waits for the open ones.
+    pub async fn leave(
+        &self,
+        allowed: Duration,
+        open_calls: impl Future<Output = ()>,
+        stop_broker: impl AsyncFnOnce(Duration) -> bool,
+        last_calls: impl Future<Output = ()>,
+    ) -> (Option<LeaveReport>, CloseReport, DrainReport) {
+        self.begin_leave();
+        let schedule = Schedule::new(allowed);
+        let mut drained = DrainReport::default();
+        let has_ended = tokio::select! {
+            biased;
+            // Each reply would need a handshake, which ends the calls to the process that has the key now.
+            _ = self.gossip.key_conflict() => self.protocols.drain(Instant::now()).await,
+            has_ended = self.drain_protocols(schedule, open_calls) => has_ended,
+        };
+        drained.note("calls and streams", has_ended);
+        drained.failed_hooks = self.leave_hooks.close();
+        self.tasks.lock().abort_all();
+        let leaving = Box::pin(self.leave_cluster(schedule, last_calls, &mut drained));
+        let mut stopping = pin!(stop_broker(schedule.remaining().min(allowed / 2)));
+        let (has_stopped, (leave, closed)) =
+            match timeout_at(schedule.drain_end, &mut stopping).await {
+                Ok(has_stopped) => (has_stopped, leaving.await),
+                // The time to drain is over, so the broker and the node share the rest.
+                Err(_) => tokio::join!(biased; stopping, leaving),
+            };
+        drained.note("broker", has_stopped);
+        drained.log();
+        self.state_lock.lock().take();
+        (leave, closed, drained)
+    }
+
+    /// Ends the node as dropping it would.
+    pub async fn crash(&self) {
+        self.leave_hooks.close();
+        self.begin_leave();
+        self.tasks.lock().abort_all();
+        self.endpoint.close(Duration::ZERO).await;
+        self.protocols.close();
+        self.state_lock.lock().take();
+    }
+
+    /// Whether a leave has begun.
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Relaxed)
+    }
+
     /// Stops joining, and refuses reloads.
-    pub fn begin_leave(&self) {
+    fn begin_leave(&self) {
         self.is_leaving.store(true, Relaxed);
         self.join_task.abort();
     }
 
-    /// Becomes draining, and waits until the members have moved this node's keys.
-    pub async fn hand_over(&self, schedule: Schedule) {
-        if !self.gossip.is_over() {
-            self.state.announce_drain();
-            timeout(schedule.allowed / 3, self.protocols.draining()).await.unwrap_or_default();
+    /// Has the members move this node's keys, runs the hooks of the program, and finishes its calls and streams.
+    /// Returns whether these have ended in time.
+    async fn drain_protocols(&self, schedule: Schedule, open_calls: impl Future) -> bool {
+        let Self { gossip, protocols, state, leave_hooks, .. } = self;
+        if (protocols.is_in_use() || !leave_hooks.is_empty()) && !gossip.is_over() {
+            state.announce_drain();
+            timeout(schedule.allowed / 3, protocols.draining()).await.unwrap_or_default();
         }
+        // The node's own tables may move its keys later than the members do. A hook that began earlier would find
+        // nothing to send, or send it to this node, and succeed.
+        let limit = schedule.remaining().saturating_sub(schedule.allowed / 3);
+        let have_moved = leave_hooks.is_empty() || timeout(limit, state.keys_moved()).await.is_ok();
+        // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
+        protocols.set_handed_over(true);
+        self.run_leave_hooks(schedule.drain_end, have_moved).await;
+        let has_ended = protocols.drain(schedule.drain_end).await;
+        // A service in another process cannot await its calls before the leave. Its handlers may have made some.
+        timeout_at(schedule.drain_end, open_calls).await.is_ok() && has_ended
     }
 
     /// Returns the task that follows each drain, with or without a leave. It informs the handlers and the leave
@@ -73,11 +131,16 @@ impl NodeCore {
         }
     }
 
-    /// Delivers the last changes and messages, and tells the members.
-    pub async fn depart(&self, schedule: Schedule) -> Departure {
-        let Self { gossip, state, .. } = self;
+    /// Delivers the last changes and messages, tells the members, and closes all conns.
+    async fn leave_cluster(
+        &self,
+        schedule: Schedule,
+        last_calls: impl Future,
+        drained: &mut DrainReport,
+    ) -> (Option<LeaveReport>, CloseReport) {
+        let Self { gossip, protocols, state, .. } = self;
         state.refuse_changes();
-        if self.has_joined() && self.unheard() != (0, 0, 0) {
+        if self.join_status.has_joined() && self.unheard() != (0, 0, 0) {
             self.wait_to_be_found(schedule).await;
         }
         // A stuck handler has used up the time to drain, and must not cost these changes.
@@ -85,9 +148,25 @@ impl NodeCore {
         let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
         let leave = gossip.leave(schedule.remaining()).await;
         let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
-        let unheard =
+        let (topics, rumors, changes) =
             if is_confirmed || self.is_whole_cluster() { (0, 0, 0) } else { self.unheard() };
-        Departure { leave, is_flushed, unheard }
+        drained.note("state and shared values", is_flushed && changes == 0);
+        drained.note("topics", topics == 0 && !gossip.has_undelivered_topics());
+        drained.note("rumors", rumors == 0);
+        drained.unsent_broadcasts = topics + rumors;
+        drained.unsent_changes = changes;
+        let have_ended = timeout_at(schedule.drain_end, last_calls).await.is_ok();
+        drained.note("calls of the admin API", have_ended);
+        // Handlers have gone on meanwhile. From here on, their replies are not sent.
+        for (name, work) in protocols.unfinished_work() {
+            drained.cut_protocols.push(name.into());
+            drained.refused_calls += work.refused_calls;
+            drained.dropped_calls += work.calls;
+            drained.dropped_streams += work.streams;
+        }
+        let mut closed = self.close(schedule).await;
+        closed.unsent += drained.unsent_broadcasts + drained.unsent_changes;
+        (leave, closed)
     }
 
     /// Waits while the node is alone and looking for its cluster. A seed that has just restarted owes its messages to
@@ -109,7 +188,7 @@ impl NodeCore {
     }
 
     /// Sends the queued messages, and closes all conns.
-    pub async fn close(&self, schedule: Schedule) -> CloseReport {
+    async fn close(&self, schedule: Schedule) -> CloseReport {
         // Only messages of applications are worth the whole deadline; queued gossip is not.
         let is_idle = self.endpoint.snapshot().class(Class::Bulk).in_flight() == 0;
         let limit = if is_idle { IDLE_CLOSE_TIMEOUT } else { Duration::MAX };
@@ -140,13 +219,13 @@ impl NodeCore {
 
 impl Schedule {
     /// Returns the times of a leave that begins now.
-    pub fn new(allowed: Duration) -> Self {
+    fn new(allowed: Duration) -> Self {
         let deadline = Instant::now() + allowed;
         Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
     }
 
     /// Returns the time until the deadline.
-    pub fn remaining(self) -> Duration {
+    fn remaining(self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }

@@ -1,8 +1,13 @@
-//! The reasons for which a node is not ready.
+//! Whether a node is ready, and the reasons for which it is not.
 
 use std::fmt;
 
-/// Why a node is not ready: see [`Operator::why_not_ready`](super::Operator::why_not_ready).
+use rumormill_gossip::Exclusion;
+use rumormill_state::Readiness;
+
+use super::NodeCore;
+
+/// Why a node is not ready: see `Operator::why_not_ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum NotReady {
@@ -18,7 +23,7 @@ pub enum NotReady {
     /// It leaves or has left, or another process has its key.
     Leaving,
     /// The cluster does not admit it, or no longer: it has another secret, ticket or cluster name. It goes on trying.
-    /// [`Operator::join_attempts`](super::Operator::join_attempts) has the details.
+    /// `Operator::join_attempts` has the details.
     Refused,
     /// An operator has removed it from the cluster.
     Removed,
@@ -28,6 +33,43 @@ pub enum NotReady {
     TicketInvalid,
     /// Its service reports its health through the admin API, and no report says that it is healthy now.
     Unhealthy,
+}
+
+impl NodeCore {
+    /// Waits until the node has joined, and its topics are ready. Cancel-safe.
+    pub async fn ready(&self) {
+        self.join_status.wait_until_joined().await;
+        self.gossip.topics_ready().await;
+    }
+
+    /// Returns the reason that has to be fixed first, or `None` if the node is ready. Only the caller knows of
+    /// a service that is [`Unhealthy`](NotReady::Unhealthy), so this reports its node as starting.
+    pub fn why_not_ready(&self) -> Option<NotReady> {
+        let has_joined = self.join_status.has_joined();
+        if self.is_leaving() || self.gossip.is_over() {
+            return Some(NotReady::Leaving);
+        }
+        // Checked now, so that a publish right after this call agrees with its result.
+        let exclusion = self.check_exclusion();
+        Some(match self.state.local().readiness() {
+            _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
+            _ if self.admitter.own_denial().is_some() => NotReady::TicketInvalid,
+            _ if exclusion.is_some() || self.join_status.is_cut_off() => NotReady::Refused,
+            _ if !has_joined && self.join_status.was_refused() => NotReady::Refused,
+            _ if !has_joined => NotReady::Joining,
+            Readiness::Ready if !self.search.has_cluster() => NotReady::Joining,
+            Readiness::Ready => return None,
+            Readiness::Draining => NotReady::Draining,
+            Readiness::Degraded if self.is_degraded() => NotReady::Degraded,
+            Readiness::Degraded => NotReady::DegradedByProgram,
+            _ => NotReady::Starting,
+        })
+    }
+
+    /// Whether the node has found out that it half works.
+    pub fn is_degraded(&self) -> bool {
+        self.gossip.degraded_members().contains(&self.endpoint.node())
+    }
 }
 
 impl fmt::Display for NotReady {

@@ -17,10 +17,10 @@ use rumormill_protocol::{Interceptor, Propagator, Protocol, Protocols, ServeErro
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_state::Edit;
 use rumormill_transport_api::Addr;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tracing::warn;
 
-use super::{NodeCore, exclusion::ExclusionCheck, keepalive, routes, state};
+use super::{NodeCore, keepalive, leave_hooks::LeaveHooks, routes, state};
 use crate::{
     addresses::{
         Bound, MachineIps, OwnAddressReader, OwnProfile,
@@ -169,19 +169,17 @@ impl Starting {
         gossip.set_degradation(settings.degradation);
         routes::serve(&endpoint, &gossip, &protocols);
         let (join_addrs, join_addrs_receiver) = watch::channel(settings.join.clone());
-        let (ready_sender, is_ready, became_ready) = ready_channel();
         let advertised = watch::Sender::new(own.addresses());
         let own_addrs = OwnAddressReader {
             bound: addresses.clone().into(),
             advertised: advertised.subscribe(),
         };
         let layers = (&endpoint, &gossip, &registry);
-        let channels = (join_addrs_receiver, ready_sender);
         let join_loop = JoinLoop::new(
             layers,
             &protocols,
             own_addrs,
-            channels,
+            join_addrs_receiver,
             settings,
             (options.sources, seed),
         );
@@ -191,10 +189,9 @@ impl Starting {
         let layers = (&endpoint, &gossip, &protocols);
         let max_conns = settings.endpoint.max_conns;
         let (clients, serving_clients) =
-            Directory::start(layers, &state, is_ready.clone(), search.clone(), max_conns);
-        let status = &join_loop.status;
+            Directory::start(layers, &state, join_loop.status.clone(), search.clone(), max_conns);
         let core = NodeCore {
-            exclusion: ExclusionCheck::new(&endpoint, &gossip, &protocols, &admitter, status),
+            was_removed: Mutex::new(false),
             endpoint,
             gossip,
             protocols,
@@ -209,8 +206,6 @@ impl Starting {
             announced: watch::Sender::new(own.broker_addresses()),
             profile: Arc::new(tokio::sync::Mutex::new(own)),
             join_addrs,
-            is_ready,
-            became_ready,
             join_status: join_loop.status.clone(),
             requested_joins: join_loop.requested.clone(),
             discovery: join_loop.discovery.clone(),
@@ -221,11 +216,12 @@ impl Starting {
             expiry,
             state_lock: Mutex::new(state_lock),
             is_leaving: AtomicBool::new(false),
+            leave_hooks: LeaveHooks::new(),
         };
         let core = Arc::new(core);
         core.watch_addresses(&interfaces);
         core.spawn(boxed(core.admission().keep_admitted()));
-        core.spawn(boxed(core.exclusion.clone().repeat()));
+        core.spawn(boxed(NodeCore::follow_exclusion(Arc::downgrade(&core))));
         core.spawn(boxed(serving_clients));
         core.spawn(boxed(core.follow_drains()));
         Ok((core, bulk))
@@ -312,23 +308,4 @@ fn warn_of_internal_ipv4(settings: &Settings, bound: &[Addr], interfaces: &[Inte
     {
         warn!(%ip, "the node accepts only IPv4, which this machine seems to have only for its containers; for other machines, listen at [::] as well");
     }
-}
-
-/// Returns the join loop's sender, a receiver for those that only read it, and what wakes the callers of `ready`.
-///
-/// tokio wakes the receivers of one channel in a random order, which no seed repeats. So each of these
-/// channels has one task that waits for it.
-fn ready_channel() -> (watch::Sender<bool>, watch::Receiver<bool>, Arc<Notify>) {
-    let (has_joined_sender, mut has_joined) = watch::channel(false);
-    let (is_ready_sender, is_ready) = watch::channel(false);
-    let became_ready = Arc::new(Notify::new());
-    let waiters = became_ready.clone();
-    // It ends with the join loop at the latest.
-    tokio::spawn(boxed(async move {
-        if has_joined.wait_for(|has_joined| *has_joined).await.is_ok() {
-            is_ready_sender.send_replace(true);
-            waiters.notify_waiters();
-        }
-    }));
-    (has_joined_sender, is_ready, became_ready)
 }

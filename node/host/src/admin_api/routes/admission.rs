@@ -79,12 +79,12 @@ pub(super) async fn remove(mut request: Request<'_>) -> Reply {
 /// whose removal is repeated.
 async fn find_to_remove(node: &Node, text: &str) -> Result<NodeId, HttpError> {
     let holders =
-        Vec::from_iter(node.core().admitter.holders_in_ledger(text).await.map_err(conflict)?);
+        Vec::from_iter(node.core().admitter().holders_in_ledger(text).await.map_err(conflict)?);
     match (find_member(node, text), &holders[..]) {
         (Ok(id), _) if is_like_id(text) => Ok(id),
         (_, [holder]) => Ok(*holder),
         (Err(error @ (ResolveError::NotFound { .. } | ResolveError::Short)), []) => {
-            Ok(node.core().admitter.removed_by_name(text).ok_or(error)?)
+            Ok(node.core().admitter().removed_by_name(text).ok_or(error)?)
         }
         // Even if only one of them runs, since a removal cannot be taken back.
         (_, several @ [_, _, ..]) => {

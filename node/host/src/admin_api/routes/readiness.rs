@@ -27,7 +27,7 @@ pub(super) async fn ready(request: Request<'_>) -> Reply {
     if node.operator().why_not_ready() == Some(NotReady::Leaving) {
         return Err(HttpError::new(StatusCode::CONFLICT, "the node drains because it leaves"));
     }
-    if node.core().has_joined() {
+    if node.core().join_status().has_joined() {
         // A first node is about to found its cluster. The reply has the reason if it does not.
         check_has_cluster(&node).await.unwrap_or_default();
     }
