@@ -73,7 +73,7 @@ pub(crate) enum Command {
     Drain(readiness::DrainArgs),
     /// Print the events of a running node as they happen
     Events(events::Args),
-    /// Remove a failed member from the list of all nodes
+    /// Remove a failed member from every node's member list
     Forget(forget::Args),
     /// Serve a protocol with a program that runs for each call
     Handle(agent::handle::Args),

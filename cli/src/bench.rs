@@ -30,8 +30,9 @@ use crate::{
 For a fifth of the time it measures round trips, one at a time; then it sends batches as fast as they return.
 SIGINT ends it early and prints the results so far.
 
-With --broker and --topic it measures a topic: one message at a time for a fifth of the time, then as many as the
-slowest subscriber receives.
+With --broker and --topic, it measures a topic. For the first fifth of the run, it publishes one message at a time.
+Then it publishes as fast as the slowest subscriber can receive, or for a queue, as fast as all subscribers together
+can.
 
 Example: rumormill bench tcp://127.0.0.1:7946 --size 64KiB --seconds 2
          rumormill bench --broker tcp://127.0.0.1:4322 --topic events --subscribers 8")]
@@ -58,7 +59,8 @@ pub(crate) struct Args {
     /// How long to measure
     #[arg(long, default_value = "5", value_parser = quantity::seconds)]
     seconds: Duration,
-    /// Messages in a batch; fewer if two batches exceed 4MiB, or 256KiB of datagrams
+    /// The number of messages in a batch. It is reduced if two batches would exceed the limit on data in flight: 4MiB
+    /// over a stream transport, and 256KiB over a datagram transport
     #[arg(short, long, value_name = "N", default_value = "64", value_parser = clap::value_parser!(u32).range(1..))]
     batch: u32,
     /// Print JSON

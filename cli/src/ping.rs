@@ -15,9 +15,9 @@ With --all, the running node of this machine tests each transport to each member
 of their own routes. The conclusions follow the table. Exits with 1 if there is a fault, else with 0.
 
 If you name a member, the running node tests each route to it with a new dial: whether it connects, whether both nodes
-admit each other, the round trip, whether large messages pass, and the packet loss of datagrams. With --admin,
---config or --json it does so for an address, too. Exits with 0 if a route passes all tests, whatever its loss, else
-with 1.
+admit each other, the round trip, whether large messages pass, and the packet loss of datagrams. If you give an
+address together with --admin, --token, --config or --json, the running node runs the same tests on that address.
+Exits with 0 if a route passes all tests, whatever its loss, else with 1.
 
 Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node
 answers there. SIGINT stops it and prints the summary.

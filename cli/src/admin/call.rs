@@ -13,7 +13,8 @@ control characters are escaped. If the call fails, the error says whether the ha
 Example: rumormill call db-1 stats/1
          rumormill call db-1 orders/1 - < request.bin > reply.bin")]
 pub(crate) struct Args {
-    /// The member, or the node itself: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// The member, or the node itself: a name, an id, or the start of an id (the prefix `node1` and at least 8 more
+    /// characters)
     #[arg(value_name = "NODE")]
     to: String,
     /// The name of the protocol, as in orders/1

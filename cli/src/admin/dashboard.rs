@@ -22,8 +22,8 @@ Example: rumormill dashboard --view bob.sock --view carol.sock")]
 pub(crate) struct Args {
     #[command(flatten)]
     admin: AdminArgs,
-    /// Another node whose view of the members the page also shows: the path of its admin socket, or tcp://HOST:PORT
-    /// if it has the same token
+    /// Also show the members as another node sees them. Give the path of that node's admin socket, or tcp://HOST:PORT
+    /// if it uses the same token
     #[arg(long, value_name = "ADDR")]
     view: Vec<AdminAddr>,
     /// The port of the page [default: a free one]

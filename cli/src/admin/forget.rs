@@ -17,7 +17,7 @@ This is not a ban: if the node starts again, it rejoins.
 
 Example: rumormill forget db-7")]
 pub(crate) struct Args {
-    /// The member: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// The member: a name, an id, or the start of an id (the prefix `node1` and at least 8 more characters)
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]

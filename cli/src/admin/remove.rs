@@ -18,7 +18,7 @@ secret. If the removal cannot be saved, the command fails, and you can safely re
 
 Example: rumormill remove db-7")]
 pub(crate) struct Args {
-    /// The member: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// The member: a name, an id, or the start of an id (the prefix `node1` and at least 8 more characters)
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]

@@ -18,7 +18,7 @@ of the request.
 
 Example: rumormill request db-1 'are you there?' --deadline 2s")]
 pub(crate) struct Args {
-    /// The recipient: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// The recipient: a name, an id, or the start of an id (the prefix `node1` and at least 8 more characters)
     #[arg(value_name = "NODE")]
     to: String,
     /// The text; - reads it from standard input

@@ -16,7 +16,7 @@ The command does not wait until the message has arrived. `request` waits for a r
 
 Example: rumormill send node1qyqszqgp 'hello'")]
 pub(crate) struct Args {
-    /// The recipient: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// The recipient: a name, an id, or the start of an id (the prefix `node1` and at least 8 more characters)
     #[arg(value_name = "NODE")]
     to: String,
     /// The text; - reads it from standard input

@@ -21,7 +21,8 @@ long values are shortened.
 Example: rumormill state --prefix shard/
          rumormill state db-1 --json")]
 pub(crate) struct Args {
-    /// A live member, or the node itself: a name, an id, or the start of an id (node1 and at least 8 more characters)
+    /// A live member, or the node itself: a name, an id, or the start of an id (the prefix `node1` and at least 8
+    /// more characters)
     /// [default: all]
     #[arg(value_name = "NODE")]
     node: Option<String>,

@@ -25,9 +25,9 @@ use crate::{
 #[command(after_help = "\
 Shows all topics every second until it is interrupted: subscribers, messages published and delivered per
 second, queued messages, messages dropped and refused since the start, and parked jobs. A star marks topics
-whose publishers have to wait. A queue that a reload has removed has the routing `removed` until it is empty.
-If the output is a pipe, numbers are not abbreviated, and each line has a timestamp. Dropped messages include those
-that a queue without a dead-letter topic has given up.
+whose publishers have to wait. If a reload removes a queue from the configuration, the ROUTING column shows `removed`
+for that queue until it is empty. If the output is a pipe, numbers are not abbreviated, and each line has a timestamp.
+Dropped messages include those that a queue without a dead-letter topic has given up.
 
 Example: rumormill topics
          rumormill topics --json | jq '.[] | {topic, queued}'")]

@@ -21,7 +21,8 @@ use crate::{
 pub(crate) struct Peer {
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the peer must prove to have [default: ping accepts any, and prints it]
+    /// The id that the peer must prove to have. Without it, `ping` accepts any peer and prints its id, and `bench`
+    /// refuses an encrypted connection to a remote peer that it cannot verify in another way
     #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
     expect: Option<NodeId>,
     /// With --ca: the DNS name or URI that must be in the peer's certificate [default: the host of ADDR]
@@ -43,7 +44,8 @@ pub(crate) enum Trust {
 /// How long to wait for a peer.
 #[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct TimeoutArgs {
-    /// Deadlines to dial, read and write: 3s, 5s, 5s; wan: 10s, 15s, 15s; satellite: 20s, 30s, 30s
+    /// A preset for the dial, read and write timeouts: lan (3s, 5s, 5s), wan (10s, 15s, 15s) or satellite (20s, 30s,
+    /// 30s)
     #[arg(long, value_name = "PRESET", default_value = "lan", hide_possible_values = true)]
     timeouts: Preset,
     /// How long to wait for a reply [default: the deadline to read]

@@ -17,9 +17,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-MESSAGE is the longest message by default. END says how a connection closes: each direction by itself (half), both
-at once (whole), or without notice (none). SECURE transports encrypt and authenticate by themselves, and LOCAL ones
-stay on this machine.
+The MESSAGE column shows the default maximum size of a message. END says how a connection closes: each direction by
+itself (half), both at once (whole), or without notice (none). SECURE transports encrypt and authenticate by
+themselves, and LOCAL ones stay on this machine.
 
 Example: rumormill transports --why quic")]
 pub(crate) struct Args {

@@ -84,7 +84,8 @@ struct SourceArgs {
     /// Override a key of the file and the environment
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Read it as the configuration of a broker [default: if the file has keys of brokers only]
+    /// Read the file as the configuration of a broker [default: on if it has a `server` or `performance` section, or
+    /// has `topics` and no section that only nodes use]
     #[cfg(feature = "broker")]
     #[arg(long)]
     broker: bool,

@@ -27,7 +27,7 @@ and messages. The node echoes each request back to its sender. Its log goes to s
 On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
 signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads
 its configuration. It applies all changes, or none if any of them is invalid or needs a restart. New credentials and
-revocations take effect even then.
+revocations take effect even if the reload is refused.
 
 Exit codes: 0 if the node has left its cluster; 1 if the node has failed, if no member has received its last
 broadcasts, or if its broker had undelivered messages; 2 if its configuration is invalid.
@@ -58,7 +58,8 @@ struct KeyFlags {
     /// The cluster's name (node.cluster)
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// The name of the node (node.name) [default: that in its ticket, or that of the host unless the preset is local]
+    /// The name of the node (node.name) [default: the name in its ticket, otherwise the host name; the preset local
+    /// does not use the host name]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// The file of its key, from `keygen` (node.identity) [default: a fresh key for each start]

@@ -60,7 +60,8 @@ pub(crate) struct Args {
     /// How many programs run at a time. Further calls wait
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=128))]
     concurrency: u8,
-    /// Share the protocol with other commands that have this option, so that their restarts can overlap
+    /// Let several `handle --shared` processes serve the protocol at once, so that you can start a new one before you
+    /// stop the old one
     #[arg(long)]
     shared: bool,
     /// Kill the program after this time, or at the caller's deadline if that is earlier

@@ -13,8 +13,8 @@ By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub
 each address and then `ready`. Messages go to standard error.
 
 A topic without an access list admits local clients, and holders of a certificate. Clients of a listener for browsers
-never count as local. If a listener has accounts, it admits the clients that log in to one, instead of local clients.
---open admits all clients.
+never count as local. If any listener has accounts, such a topic admits the clients that log in to an account, and no
+longer admits a client just because it is local. --open admits all clients.
 
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has

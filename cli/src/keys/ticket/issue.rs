@@ -23,10 +23,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-An existing file is replaced in one step, so that a running node can read it again at any time. With --out, the
-command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds
-it by name or id. If a member has the issuer's key, it keeps renewing the ticket, each time for the same number of
-days.
+If the file of --out exists, it is replaced atomically, so a running node can reload it at any time. With --out, the
+command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds it
+by name or id. If a member has the issuer's key, it keeps renewing the ticket, each time for the same number of days.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
 pub(super) struct Args {
@@ -48,7 +47,7 @@ pub(super) struct Args {
     /// Where to write the ticket [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write a line of text [default: to a terminal]
+    /// Write the ticket as one line of text instead of binary [default: on if the ticket is printed to a terminal]
     #[arg(long)]
     text: bool,
 }
