@@ -15,7 +15,7 @@ use rumormill::{
     Admission, Node, Placement, Preset, Protocol, Readiness, identity::SecretKey,
     protocol::Protocols, testing::Cluster,
 };
-use rumormill_testkit::Warnings;
+use rumormill_testkit::{Warnings, until};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until, timeout},
@@ -184,6 +184,24 @@ async fn neither_a_hook_nor_a_wait_for_the_drain_keeps_a_dropped_node_running() 
     timeout(SECOND, draining).await.unwrap();
     assert!(weak.upgrade().is_none());
     assert_eq!((runs.load(Relaxed), Arc::strong_count(&runs)), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hook_that_blocks_past_its_deadline_does_not_keep_the_node() {
+    let builder = Node::builder("blocked", Admission::Open).preset(Preset::Local);
+    let builder = builder.listen("mem://blocked-hook").set("leave.deadline", "1s");
+    let node = builder.start().await.unwrap();
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    let hook = node.before_leave("blocks", |_, _| async move {
+        tokio::task::block_in_place(move || released.recv())?;
+        Ok(())
+    });
+    hook.unwrap();
+    node.leave().await;
+    assert!(failures(&node)[0].contains("cut off"), "{:?}", failures(&node));
+    let weak = node.downgrade();
+    drop(node);
+    until(|| weak.upgrade().is_none()).await;
 }
 
 #[tokio::test(start_paused = true)]

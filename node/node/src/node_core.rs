@@ -3,7 +3,6 @@
 mod start;
 
 mod addresses;
-mod exclusion;
 mod keepalive;
 mod readiness;
 pub mod routes;
@@ -53,9 +52,6 @@ pub struct NodeCore {
     gossip: Arc<Gossip>,
     protocols: Protocols,
     admitter: Arc<Admitter>,
-    /// Whether a peer has reported the removal of this node since a member was last reached. That stays true if the
-    /// peer falls silent or is forgotten. Locked during a check, so that the layers get the results in order.
-    was_removed: Mutex<bool>,
     state: ClusterState,
     clients: Arc<Followers>,
     /// The addresses at which the node listens, as bound.

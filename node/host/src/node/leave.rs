@@ -45,8 +45,8 @@ impl Node {
         let node = self.downgrade();
         let start = move |deadline| {
             let node = node.upgrade().expect("invariant: the caller of the leave has the node");
-            // This handle keeps the node running until the hook ends, even if the leave is dropped.
-            boxed(async move { hook(node.clone(), deadline).await })
+            // Called within the future, so that a panic before its first await is caught, too.
+            boxed(async move { hook(node, deadline).await })
         };
         self.core().before_leave(name, Box::new(start))
     }
@@ -123,7 +123,7 @@ impl Node {
         let stop_broker = async |_| true;
         let allowed = self.operator().leave_deadline();
         let (leave, report, drained) =
-            self.core().leave(allowed, open_calls, stop_broker, last_calls).await;
+            self.core().leave(allowed, self.clone(), open_calls, stop_broker, last_calls).await;
         #[cfg(feature = "admin")]
         self.0.admin.stop(self.0.has_left.clone());
         #[cfg(not(feature = "admin"))]

@@ -3,6 +3,7 @@
 
 mod catch_up;
 mod client;
+mod exclusion;
 mod invitations;
 mod issuer;
 mod other_issuers;
@@ -57,6 +58,9 @@ pub struct Admitter {
     revoked_changed: Notify,
     /// Whether `revoked` has lists that its file lacks.
     is_unsaved: AtomicBool,
+    /// Whether a peer has reported the removal of this node since a member was last reached. That stays true if the
+    /// peer falls silent or is forgotten. Locked during a check, so that the layers get the results in order.
+    was_removed: Mutex<bool>,
     /// Logs the first revocation list that does not fit into a call.
     warned_of_large_list: Once,
     /// The removals whose nodes are known. A list has only serials.
@@ -104,6 +108,7 @@ impl Admitter {
             revoked: Mutex::default(),
             revoked_changed: Notify::new(),
             is_unsaved: AtomicBool::new(false),
+            was_removed: Mutex::new(false),
             warned_of_large_list: Once::new(),
             removed: Mutex::default(),
             issued: Mutex::default(),

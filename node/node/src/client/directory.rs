@@ -28,12 +28,11 @@ use super::{
     followers::Followers,
     wire::{Entry, Frame, PROTOCOL},
 };
-use crate::join::{ClusterSearch, JoinStatus};
+use crate::join::ClusterSearch;
 
 /// What the task of a member shares with the handlers of its clients.
 pub(crate) struct Directory {
     endpoint: Arc<Endpoint>,
-    join_status: Arc<JoinStatus>,
     search: Arc<ClusterSearch>,
     followers: Arc<Followers>,
     state: Mutex<State>,
@@ -66,14 +65,12 @@ impl Directory {
     pub(crate) fn start(
         (endpoint, gossip, protocols): (&Arc<Endpoint>, &Arc<Gossip>, &Protocols),
         state: &ClusterState,
-        join_status: Arc<JoinStatus>,
         search: Arc<ClusterSearch>,
         max_conns: usize,
     ) -> (Arc<Followers>, impl Future<Output = ()> + use<>) {
         let followers = Arc::new(Followers::new(max_conns));
         let directory = Arc::new(Self {
             endpoint: endpoint.clone(),
-            join_status,
             search,
             followers: followers.clone(),
             state: Mutex::default(),
@@ -257,7 +254,7 @@ impl Directory {
                 () = pinged.notified() => {
                     // A client that starts together with its cluster waits for it, as the members do.
                     let is_late = !self.search.has_cluster() && opened.elapsed() >= LOOKING_TIMEOUT;
-                    if is_late || !self.join_status.has_joined() {
+                    if is_late || !self.search.status.has_joined() {
                         break Frame::NotJoined;
                     }
                     writer.write_all(&Frame::Pong.encode()).await?;

@@ -33,7 +33,7 @@ use super::{Discovery, JoinStatus, saved_members};
 pub(crate) struct ClusterSearch {
     endpoint: Arc<Endpoint>,
     gossip: Arc<Gossip>,
-    status: Arc<JoinStatus>,
+    pub(crate) status: Arc<JoinStatus>,
     discovery: Arc<Discovery>,
     /// `None` once the node has its cluster.
     rules: Mutex<Option<Rules>>,

@@ -8,10 +8,7 @@ use std::{
 
 use rumormill_endpoint::{Denied, Error, RefusalReason};
 use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
-use rumormill_primitives::{
-    LogLimiter,
-    sync::{Mutex, MutexGuard},
-};
+use rumormill_primitives::{LogLimiter, sync::Mutex};
 use rumormill_transport_api::{Addr, NodeId, hide_passwords};
 use tokio::{
     sync::{SetOnce, watch},
@@ -81,14 +78,14 @@ impl JoinStatus {
             at: *at,
             outcome: outcome.as_ref().copied().map_err(|reason| reason.explained(address).into()),
         };
-        let mut attempts: Vec<_> = self.attempts().by_address.iter().map(report).collect();
+        let mut attempts: Vec<_> = self.attempts.lock().by_address.iter().map(report).collect();
         attempts.sort_by_key(|attempt| std::cmp::Reverse(attempt.at));
         attempts
     }
 
     /// Describes the latest attempt that has failed, at an address that does not lead to this node.
     pub(super) fn last_failure(&self) -> Option<String> {
-        let attempts = self.attempts();
+        let attempts = self.attempts.lock();
         let others = attempts.by_address.iter().filter(|(_, attempt)| !attempt.leads_to_itself);
         let failures =
             others.filter_map(|(addr, it)| Some((it.at, addr, it.outcome.as_ref().err()?)));
@@ -101,12 +98,12 @@ impl JoinStatus {
     pub(super) fn was_unanswered(&self, address: &Addr) -> bool {
         let is_unanswered =
             |last: &Attempt| last.outcome.as_ref().is_err_and(Reason::is_unanswered);
-        self.attempts().by_address.get(address).is_some_and(is_unanswered)
+        self.attempts.lock().by_address.get(address).is_some_and(is_unanswered)
     }
 
     /// Whether the last attempts show that the cluster does not admit this node.
     pub(crate) fn was_refused(&self) -> bool {
-        let attempts = self.attempts();
+        let attempts = self.attempts.lock();
         let reasons = || attempts.by_address.values().filter_map(|it| it.outcome.as_ref().err());
         // Another cluster may have taken one address, while the seed at another is only late.
         reasons().any(Reason::is_denial)
@@ -127,7 +124,8 @@ impl JoinStatus {
             Ok(_) => false,
         };
         let is_left_out = is_alone(members) && !have_left(members);
-        self.is_cut_off() || (is_left_out && self.attempts().by_address.values().any(has_failed))
+        self.is_cut_off()
+            || (is_left_out && self.attempts.lock().by_address.values().any(has_failed))
     }
 
     /// Whether the node has joined, or has nothing to join.
@@ -193,12 +191,12 @@ impl JoinStatus {
     /// Notes that a node was joined at `address`.
     pub(super) fn joined(&self, address: &Addr, node: NodeId) {
         info!(addr = %address, %node, "joined");
-        self.attempts().record(address, Ok(node));
+        self.attempts.lock().record(address, Ok(node));
     }
 
     /// Notes why no node was joined at `address`. Whether that matters is known once the others were tried.
     pub(super) fn failed(&self, address: &Addr, reason: Reason) {
-        let mut attempts = self.attempts();
+        let mut attempts = self.attempts.lock();
         attempts.unlogged.insert(address.clone());
         attempts.record(address, Err(reason));
     }
@@ -209,7 +207,7 @@ impl JoinStatus {
     pub(super) fn log_failures(&self, members: &[MemberInfo]) {
         let have_left = have_left(members);
         let is_warning = is_alone(members) && !have_left;
-        let Attempts { by_address, unlogged, limiter } = &mut *self.attempts();
+        let Attempts { by_address, unlogged, limiter } = &mut *self.attempts.lock();
         for addr in std::mem::take(unlogged) {
             let Some(Attempt { outcome: Err(reason), .. }) = by_address.get(&addr) else {
                 continue;
@@ -227,13 +225,13 @@ impl JoinStatus {
 
     /// Forgets why the name in `address` was not resolved before. Its addresses have attempts of their own.
     pub(super) fn resolved(&self, address: &Addr) {
-        self.attempts().by_address.remove(address);
+        self.attempts.lock().by_address.remove(address);
     }
 
     /// Notes that `address` leads to this node itself, which is no fault.
     pub(super) fn leads_to_itself(&self, address: &Addr, reason: Reason) {
         debug!(addr = %address, "the address leads to this node itself");
-        let mut attempts = self.attempts();
+        let mut attempts = self.attempts.lock();
         attempts.record(address, Err(reason));
         if let Some(attempt) = attempts.by_address.get_mut(address) {
             attempt.leads_to_itself = true;
@@ -242,11 +240,7 @@ impl JoinStatus {
 
     /// Forgets the attempts at addresses that are not configured any more.
     pub(super) fn forget_attempts(&self) {
-        self.attempts().by_address.clear();
-    }
-
-    fn attempts(&self) -> MutexGuard<'_, Attempts> {
-        self.attempts.lock()
+        self.attempts.lock().by_address.clear();
     }
 }
 
@@ -285,10 +279,10 @@ mod tests {
         let status = JoinStatus::default();
         let addr = |port: usize| -> Addr { format!("tcp://10.0.0.1:{port}").parse().unwrap() };
         for port in 1..=MAX_ATTEMPTS + 10 {
-            status.attempts().record(&addr(port), Err(Reason::Join(JoinError::Over)));
+            status.attempts.lock().record(&addr(port), Err(Reason::Join(JoinError::Over)));
         }
-        status.attempts().record(&addr(100), Ok(NodeId([7; 32])));
-        let attempts = status.attempts();
+        status.attempts.lock().record(&addr(100), Ok(NodeId([7; 32])));
+        let attempts = status.attempts.lock();
         assert_eq!(attempts.by_address.len(), MAX_ATTEMPTS);
         assert_eq!(attempts.by_address[&addr(100)].outcome.as_ref().ok(), Some(&NodeId([7; 32])));
         assert!(!attempts.by_address.contains_key(&addr(1)), "the oldest is forgotten");

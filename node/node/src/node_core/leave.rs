@@ -23,6 +23,8 @@ impl NodeCore {
     /// Leaves the cluster within the time `allowed`. It waits for each part that has accepted work, and a part
     /// comes before those to which it may give work. If the future is dropped, the next call continues the leave.
     ///
+    /// `handle` keeps the node running while its hooks run, even if this future is dropped.
+    ///
     /// The other arguments end what the caller runs beside the node. Each is first polled or called at its step:
     ///
     /// 1. `open_calls` waits for the calls that other processes have made through this node.
@@ -31,6 +33,7 @@ impl NodeCore {
     pub async fn leave(
         &self,
         allowed: Duration,
+        handle: impl Send + 'static,
         open_calls: impl Future<Output = ()>,
         stop_broker: impl AsyncFnOnce(Duration) -> bool,
         last_calls: impl Future<Output = ()>,
@@ -42,7 +45,7 @@ impl NodeCore {
             biased;
             // Each reply would need a handshake, which ends the calls to the process that has the key now.
             _ = self.gossip.key_conflict() => self.protocols.drain(Instant::now()).await,
-            has_ended = self.drain_protocols(schedule, open_calls) => has_ended,
+            has_ended = self.drain_protocols(schedule, handle, open_calls) => has_ended,
         };
         drained.note("calls and streams", has_ended);
         drained.failed_hooks = self.leave_hooks.close();
@@ -84,7 +87,12 @@ impl NodeCore {
 
     /// Has the members move this node's keys, runs the hooks of the program, and finishes its calls and streams.
     /// Returns whether these have ended in time.
-    async fn drain_protocols(&self, schedule: Schedule, open_calls: impl Future) -> bool {
+    async fn drain_protocols(
+        &self,
+        schedule: Schedule,
+        handle: impl Send + 'static,
+        open_calls: impl Future,
+    ) -> bool {
         let Self { gossip, protocols, state, leave_hooks, .. } = self;
         if (protocols.is_in_use() || !leave_hooks.is_empty()) && !gossip.is_over() {
             state.announce_drain();
@@ -96,7 +104,7 @@ impl NodeCore {
         let have_moved = leave_hooks.is_empty() || timeout(limit, state.keys_moved()).await.is_ok();
         // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
         protocols.set_handed_over(true);
-        self.run_leave_hooks(schedule.drain_end, have_moved).await;
+        self.run_leave_hooks(schedule.drain_end, have_moved, handle).await;
         let has_ended = protocols.drain(schedule.drain_end).await;
         // A service in another process cannot await its calls before the leave. Its handlers may have made some.
         timeout_at(schedule.drain_end, open_calls).await.is_ok() && has_ended

@@ -68,12 +68,17 @@ impl NodeCore {
     }
 
     /// Starts the hooks unless they have started, and waits until all have ended or are cut off. Cancel-safe.
-    pub(super) async fn run_leave_hooks(&self, deadline: Instant, have_keys_moved: bool) {
+    pub(super) async fn run_leave_hooks(
+        &self,
+        deadline: Instant,
+        have_keys_moved: bool,
+        handle: impl Send + 'static,
+    ) {
         let (mut unfinished, started) = self.leave_hooks.start(CUT_OFF);
         if let Some((hooks, sender)) = started.filter(|(hooks, _)| !hooks.is_empty()) {
             let node = self.endpoint.node();
             let hooks = hooks.into_iter().map(|hook| boxed(run(node, hook(deadline)))).collect();
-            self.spawn(boxed(supervise(hooks, sender, deadline, have_keys_moved)));
+            self.spawn(boxed(supervise(hooks, sender, deadline, have_keys_moved, handle)));
         }
         while unfinished.changed().await.is_ok() {}
     }
@@ -124,6 +129,7 @@ async fn supervise(
     unfinished: watch::Sender<Unfinished>,
     deadline: Instant,
     have_keys_moved: bool,
+    _handle: impl Send,
 ) {
     let mut tasks = JoinSet::new();
     let ids: Vec<_> = hooks.into_iter().map(|hook| tasks.spawn(hook).id()).collect();

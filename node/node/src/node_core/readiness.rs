@@ -50,7 +50,7 @@ impl NodeCore {
             return Some(NotReady::Leaving);
         }
         // Checked now, so that a publish right after this call agrees with its result.
-        let exclusion = self.check_exclusion();
+        let exclusion = self.admission().check_exclusion();
         Some(match self.state.local().readiness() {
             _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
             _ if self.admitter.own_denial().is_some() => NotReady::TicketInvalid,

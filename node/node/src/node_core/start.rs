@@ -189,9 +189,8 @@ impl Starting {
         let layers = (&endpoint, &gossip, &protocols);
         let max_conns = settings.endpoint.max_conns;
         let (clients, serving_clients) =
-            Directory::start(layers, &state, join_loop.status.clone(), search.clone(), max_conns);
+            Directory::start(layers, &state, search.clone(), max_conns);
         let core = NodeCore {
-            was_removed: Mutex::new(false),
             endpoint,
             gossip,
             protocols,
@@ -221,7 +220,7 @@ impl Starting {
         let core = Arc::new(core);
         core.watch_addresses(&interfaces);
         core.spawn(boxed(core.admission().keep_admitted()));
-        core.spawn(boxed(NodeCore::follow_exclusion(Arc::downgrade(&core))));
+        core.spawn(boxed(core.admission().follow_exclusion()));
         core.spawn(boxed(serving_clients));
         core.spawn(boxed(core.follow_drains()));
         Ok((core, bulk))

@@ -4,14 +4,14 @@
 //! not signed, and one peer may be misconfigured. So members that admit the node outweigh them, and silence proves
 //! nothing: a node in a partition goes on.
 
-use std::{sync::Weak, time::Duration};
+use std::time::Duration;
 
 use rumormill_endpoint::{Denied, Rejection};
 use rumormill_gossip::{Exclusion, MemberStatus};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use super::NodeCore;
+use super::Context;
 use crate::member_lookup::{MAX_FAILURE_SPREAD, member_ids};
 
 /// The other members that have not left, or failed long before the refusals, by what their conns and dials show.
@@ -25,21 +25,20 @@ struct Answers {
     silent: usize,
 }
 
-impl NodeCore {
+impl Context {
     /// Checks again and again, since neither the end of a ticket nor a refused dial causes an event.
-    pub(super) async fn follow_exclusion(node: Weak<Self>) {
+    pub(crate) async fn follow_exclusion(self) {
         let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let Some(node) = node.upgrade() else { return };
-            node.check_exclusion();
+            self.check_exclusion();
         }
     }
 
     /// Returns the present exclusion, and has the layers follow it.
-    pub(super) fn check_exclusion(&self) -> Option<Exclusion> {
-        let mut was_removed = self.was_removed.lock();
+    pub(crate) fn check_exclusion(&self) -> Option<Exclusion> {
+        let mut was_removed = self.admitter.was_removed.lock();
         let before = self.gossip.exclusion();
         let own_denial = self.admitter.lasting_denial();
         *was_removed |= self.join_status.take_revocation();
@@ -74,7 +73,8 @@ impl NodeCore {
         let troubled = member_ids(&self.gossip, |member| {
             matches!(member.status(), MemberStatus::Suspected | MemberStatus::Failed)
         });
-        let mut peers = troubled.into_iter().filter_map(|node| self.endpoint.peer_status(node));
+        let mut peers =
+            troubled.into_iter().filter_map(|node| self.admitter.endpoint.peer_status(node));
         peers.any(|peer| matches!(peer.rejection, Some(Rejection::Denied(_))))
     }
 
@@ -87,7 +87,7 @@ impl NodeCore {
         let mut refused_for = Duration::ZERO;
         let mut silent_for = Vec::new();
         for (node, failed_for) in live.chain(failed) {
-            let status = self.endpoint.peer_status(node).unwrap_or_default();
+            let status = self.admitter.endpoint.peer_status(node).unwrap_or_default();
             match status.rejection {
                 Some(Rejection::Denied(why)) => {
                     answers.refusing += 1;
