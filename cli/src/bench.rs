@@ -27,8 +27,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-For a fifth of the time it measures round trips, one at a time; then it sends batches as fast as they return.
-SIGINT ends it early and prints the results so far.
+The command sends messages to a `rumormill serve`, which echoes them. For the first fifth of the run, it measures the
+round-trip time of one message at a time. Then it sends batches as fast as the server echoes them. SIGINT ends it
+early and prints the results so far.
 
 With --broker and --topic, it measures a topic. For the first fifth of the run, it publishes one message at a time.
 Then it publishes as fast as the slowest subscriber can receive, or for a queue, as fast as all subscribers together

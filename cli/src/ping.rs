@@ -11,23 +11,26 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-With --all, the running node of this machine tests each transport to each member, and asks the members for the faults
-of their own routes. The conclusions follow the table. Exits with 1 if there is a fault, else with 0.
+With --all, the node that runs on this machine tests each transport to each member. It also asks the members to report
+any faults that they see on their routes to other nodes. The command prints a table of the results, and below it the
+conclusions. Exits with 1 if there is a fault, else with 0.
 
 If you name a member, the running node tests each route to it with a new dial: whether it connects, whether both nodes
 admit each other, the round trip, whether large messages pass, and the packet loss of datagrams. If you give an
 address together with --admin, --token, --config or --json, the running node runs the same tests on that address.
 Exits with 0 if a route passes all tests, whatever its loss, else with 1.
 
-Otherwise it sends messages to a `serve` at the address, and exits with 0 if at least one reply has come, or if a node
-answers there. SIGINT stops it and prints the summary.
+If you give an address without those options, the command itself sends messages to a `rumormill serve` at that
+address. It exits with 0 if it receives at least one reply, or if it finds a node there instead of an echo server.
+SIGINT stops it and prints the summary.
 
 Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
          rumormill ping --all
          rumormill ping db-1 -c 3
          rumormill ping tcp://10.0.0.7:7946 --config node.toml")]
 pub(crate) struct Args {
-    /// An address, or the name or id of a member; with --cluster also NODEID@ADDR, to require that node
+    /// An address, or the name or id of a member. With --cluster, you can write NODEID@ADDR to require that the node
+    /// at ADDR has this id
     // Clap does not require an argument that conflicts with a given one.
     #[arg(value_name = "ADDR", required = true)]
     target: Option<Target>,

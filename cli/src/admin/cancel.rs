@@ -12,8 +12,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Run it at the node that has made the invitation. If a machine has used it already, the command names that node
-for `rumormill remove`.
+Run it at the node that has made the invitation. If the invitation was already used, the command fails and prints the
+node that used it. You can remove that node with `rumormill remove`.
 
 Example: rumormill cancel --all")]
 pub(crate) struct Args {

@@ -55,7 +55,7 @@ struct Rules {
     /// Hash the names of members instead of their ids
     #[arg(long)]
     by_name: bool,
-    /// Hash names, and count each name once
+    /// Like --by-name, but if several eligible members have the same name, use only the one that started first
     #[arg(long)]
     one_per_name: bool,
     /// While too few members are ready, also use those that their program has marked as degraded

@@ -30,12 +30,12 @@ use crate::{
 /// The options for the conn to a broker.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectArgs {
-    /// The address of the broker [default: tcp://127.0.0.1:4322, then the brokers of the cluster of a node
-    /// on this machine]
+    /// The address of the broker [default: tcp://127.0.0.1:4322; if that connection fails and a node runs on this
+    /// machine, the brokers of that node's cluster]
     #[arg(long, value_name = "ADDR")]
     broker: Option<Addr>,
-    /// The admin address of a node: the path of its socket, or tcp://HOST:PORT. The command then uses the brokers of
-    /// that node's cluster, and acts for that node
+    /// The admin address of a node: the path of its socket, or tcp://HOST:PORT. The command then connects to a broker
+    /// of that node's cluster, and authenticates as that node
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
     admin: Option<rumormill_host::admin::AdminAddr>,

@@ -39,8 +39,8 @@ use crate::{
 #[command(after_help = "\
 Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The line ending, LF or CR LF,
 is not included; --file - publishes all bytes as they are. The exit code is 1 if any message was lost, refused or too
-long, or has no receipt at the --deadline. After a signal the command still sends the messages that it has read; a
-second signal ends it at once.
+long, or if the broker has not acknowledged it by the --deadline. After a signal the command still sends the messages
+that it has read; a second signal ends it at once.
 
 Example: rumormill pub events 'hello'
          rumormill pub time 'now?' --request 2s
@@ -64,8 +64,8 @@ pub(crate) struct Args {
     /// Print how many messages the broker has queued
     #[arg(long)]
     ack: bool,
-    /// How long to wait at the end until all messages are sent and acknowledged [default: until no receipt has come
-    /// for 10s]
+    /// How long to wait at the end for all messages to be sent and acknowledged [default: keep waiting while acks
+    /// arrive, and give up after 10s without one]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     deadline: Option<Duration>,
     #[command(flatten)]

@@ -56,7 +56,8 @@ pub(crate) struct Args {
     /// Share the messages with all subscribers that name the same group
     #[arg(short, long, value_name = "NAME")]
     group: Option<TopicName>,
-    /// Begin with messages that the topics keep: 'last', the number of a message, or a time such as 10m
+    /// Replay the messages that the topics retain, starting at the last message ('last'), at a sequence number, or at
+    /// a time in the past (10m means 10 minutes ago)
     #[arg(long, value_name = "START", value_parser = start, conflicts_with = "group")]
     start: Option<StartAt>,
     /// End after this number of messages

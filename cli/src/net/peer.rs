@@ -48,7 +48,7 @@ pub(crate) struct TimeoutArgs {
     /// 30s)
     #[arg(long, value_name = "PRESET", default_value = "lan", hide_possible_values = true)]
     timeouts: Preset,
-    /// How long to wait for a reply [default: the deadline to read]
+    /// How long to wait for a reply [default: the read timeout of --timeouts]
     #[arg(short = 'W', long, value_name = "TIMEOUT", value_parser = quantity::duration)]
     wait: Option<Duration>,
 }

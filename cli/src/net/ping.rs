@@ -23,11 +23,12 @@ use crate::{
 
 #[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct EchoArgs {
-    /// Send signed requests to a node of this cluster, which `serve --cluster` runs
+    /// Send signed requests to a node that was started with `rumormill serve --cluster NAME`
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with_all = ["ca", "expect", "expect_name"])]
     cluster: Option<String>,
-    /// How many messages to send, or tests of a member to run [default: until it is interrupted; one test]
+    /// How many messages to send, or how many times to test a member [default: send messages until interrupted; test
+    /// a member once]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Time between two messages or tests

@@ -81,7 +81,7 @@ struct SourceArgs {
     /// The file [default: RUMORMILL_CONFIG, or node.toml in the state directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Override a key of the file and the environment
+    /// Set a configuration key, overriding the file and the environment
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Read the file as the configuration of a broker [default: on if it has a `server` or `performance` section, or

@@ -18,11 +18,12 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --config and --cluster, it starts the node that `rumormill init` or an invitation has made in the state
-directory: systemd's STATE_DIRECTORY, or ~/.local/state/rumormill.
+If you pass neither --config nor --cluster, the node loads the configuration from its state directory. `rumormill
+init` saves it there, and so does joining with an invitation. The default state directory is systemd's
+STATE_DIRECTORY, or else ~/.local/state/rumormill.
 
-Prints a line for each event: its addresses, members that join, are suspected, fail, return or leave, rumors,
-and messages. The node echoes each request back to its sender. Its log goes to standard error.
+Prints the node's addresses, and a line for each rumor and message. It also prints a line when a member joins, is
+suspected, fails, returns or leaves. The node echoes each request back to its sender. Its log goes to standard error.
 
 On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
 signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads
@@ -44,7 +45,7 @@ pub(crate) struct Args {
     /// Print JSON objects, one in each line
     #[arg(long)]
     pub(super) json: bool,
-    /// Print no rumors and messages, so that a log holds no payloads [default: if RUMORMILL_NO_MESSAGES is 1]
+    /// Do not print rumors or messages, so that logs contain no payloads. RUMORMILL_NO_MESSAGES=1 has the same effect
     #[arg(long)]
     no_messages: bool,
     #[command(flatten)]
@@ -58,8 +59,8 @@ struct KeyFlags {
     /// The cluster's name (node.cluster)
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// The name of the node (node.name) [default: the name in its ticket, otherwise the host name; the preset local
-    /// does not use the host name]
+    /// The name of the node (node.name) [default: the name in its ticket; otherwise the host name, except with
+    /// --preset local]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// The file of its key, from `keygen` (node.identity) [default: a fresh key for each start]
@@ -87,8 +88,8 @@ struct KeyFlags {
     /// An address to listen at (listen); repeatable. Without a scheme, as in :7946, over tcp and udp
     #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
     listen: Vec<Addrs>,
-    /// An address at which others reach the node (advertise); repeatable. Without a scheme, over the
-    /// transports of --listen [default: those of --listen]
+    /// An address at which others reach the node (advertise); repeatable. An address without a scheme is advertised
+    /// for each transport of --listen [default: the addresses of --listen]
     #[arg(long, value_name = "ADDR", value_parser = defaults::advertise)]
     advertise: Vec<defaults::Advertised>,
     /// The address of a member to join (join); repeatable. tcp and port 7946 may be left out. You can also pass an
@@ -114,7 +115,8 @@ struct KeyFlags {
     /// The file of a token that can only read, for Prometheus (admin.read_token)
     #[arg(long, value_name = "FILE")]
     admin_read_token: Option<String>,
-    /// The file of a token for services, which cannot operate the node (admin.service_token)
+    /// The file of a token for your services. The token lets them use the node, but not administer it
+    /// (admin.service_token)
     #[arg(long, value_name = "FILE")]
     admin_service_token: Option<String>,
     /// Data for applications, which all members receive (node.metadata)
@@ -126,7 +128,7 @@ struct KeyFlags {
     /// How long the node stays ready after each POST /health from your service (node.health_ttl)
     #[arg(long, value_name = "DURATION")]
     health_ttl: Option<String>,
-    /// The format of messages: text or json (log.format)
+    /// The format of the log: text or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
 }

@@ -9,9 +9,9 @@ use crate::{Result, output};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Writes the key of the node, the key with which it invites others, and its configuration into the state
-directory. `rumormill node` then starts it, and `rumormill invite` adds machines. Back up issuer.key: without it, you
-cannot invite or remove nodes, and their tickets are not renewed.
+Writes two keys and the node's configuration into the state directory. One key identifies the node. The other,
+issuer.key, lets it invite other nodes. `rumormill node` then starts the node, and `rumormill invite` adds machines.
+Back up issuer.key: without it, you cannot invite or remove nodes, and their tickets are not renewed.
 
 Example: rumormill init orders && rumormill node")]
 pub(crate) struct Args {

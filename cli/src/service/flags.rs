@@ -14,7 +14,8 @@ pub(crate) struct ConfigArgs {
     /// The file of the configuration [default: RUMORMILL_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Override a key of the file and the environment; the options below are short forms
+    /// Set a configuration key, overriding the file and the environment. An option that names a key in parentheses is
+    /// short for --set with that key
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }

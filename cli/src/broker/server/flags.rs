@@ -10,11 +10,11 @@ use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
-each address and then `ready`. Messages go to standard error.
+each address and then `ready`. Its log goes to standard error.
 
 A topic without an access list admits local clients, and holders of a certificate. Clients of a listener for browsers
-never count as local. If any listener has accounts, such a topic admits the clients that log in to an account, and no
-longer admits a client just because it is local. --open admits all clients.
+never count as local. If any listener has accounts, a topic without an access list admits clients that log in to an
+account. Being local is then no longer enough. --open admits all clients.
 
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
 it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
@@ -44,13 +44,13 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Short for --set")]
 struct KeyFlags {
-    /// Add a topic to those of the file (topics); NAME:queue adds a queue; repeatable
+    /// Add a topic to those in the configuration file (topics); NAME:queue adds a queue; repeatable
     #[arg(long, value_name = "NAME[:queue]")]
     topic: Vec<String>,
     /// An address to listen at (server.listen), of any stream transport, or nats://, nats+ws:// or nats+http://; repeatable
     #[arg(long, value_name = "ADDR")]
     listen: Vec<Addr>,
-    /// Serve NATS clients on all subjects: --topic '>' --listen nats://HOST:PORT [default: 127.0.0.1:4222]
+    /// Serve NATS clients on all subjects. Short for --topic '>' --listen nats://HOST:PORT [default: 127.0.0.1:4222]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:4222", value_parser = nats_addr)]
     nats: Option<Addr>,
     /// Admit all clients to topics without an access list, also those of other machines (server.open)
@@ -74,7 +74,7 @@ struct KeyFlags {
     /// The Unix socket for administration, or off (admin.socket)
     #[arg(long, value_name = "PATH")]
     admin: Option<String>,
-    /// The format of messages: text or json (log.format)
+    /// The format of the log: text or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
 }
