@@ -15,7 +15,8 @@ import { Mock, member, topic } from "./mock.js";
  */
 async function wholeText(cell) {
   await cell.getByRole("button", { name: "Show all" }).press("Enter");
-  const text = await cell.page().locator("#whole-text").innerText();
+  // The page may have to fetch the text first, and the closed dialog still has the previous one.
+  const text = await cell.page().locator("#whole[open] #whole-text").innerText();
   await cell.page().keyboard.press("Escape");
   return text;
 }
