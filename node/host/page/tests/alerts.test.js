@@ -56,9 +56,9 @@ test("the page has the rules of deploy/alerts.yml, and each of them can need att
 
 test("a rule that the page cannot apply is named with what is missing", () => {
   const rule = (/** @type {string} */ expr, summary = "a") => `- alert: New\n  expr: ${expr}\n  severity: warning\n  summary: "${summary}"\n  description: b\n`;
-  assert.throws(() => parseRules(rule("deriv(a[1m]) > 0")), /the rule New .* host\/page\/app\/promql\.js does not know 'deriv\(\)'/);
+  assert.throws(() => parseRules(rule("deriv(a[1m]) > 0")), /the rule New .* node\/host\/page\/app\/promql\.js does not know 'deriv\(\)'/);
   assert.throws(() => parseRules(rule("a offset 5m")), /does not know 'offset'/);
-  assert.throws(() => parseRules(rule("a", "{{ $value | title }}")), /FORMATS in host\/page\/app\/alerts\.js lacks '\$value \| title'/);
+  assert.throws(() => parseRules(rule("a", "{{ $value | title }}")), /FORMATS in node\/host\/page\/app\/alerts\.js lacks '\$value \| title'/);
   assert.throws(() => parseRules(rule("|\n    a")), /needs `expr:` with its value in the same line/);
 });
 

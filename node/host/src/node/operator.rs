@@ -61,7 +61,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Whether the node takes part in the cluster: it listens, has not left, has found or founded its
-    /// cluster, and its [`Readiness`] is not starting, draining or degraded.
+    /// cluster, and its [`Readiness`](rumormill_state::Readiness) is not starting, draining or degraded.
     pub fn is_ready(self) -> bool {
         self.why_not_ready().is_none()
     }
