@@ -16,12 +16,16 @@ impl Endpoint {
     /// Returns those of this machine's IP addresses that have a conn with a live member on another machine.
     pub fn ips_with_members(&self, own_ips: &[IpAddr]) -> BTreeSet<IpAddr> {
         // A member on this machine reaches each of its addresses, which proves nothing.
-        let is_remote = |link: &Arc<Link>| match HostPort::parse(link.remote()) {
+        let is_remote = |link: &&Arc<Link>| match HostPort::parse(link.remote()) {
             Ok(HostPort::Socket(remote)) => !own_ips.contains(&remote.ip()),
             _ => true,
         };
-        let links = self.live_members().flat_map(|peer| peer.links()).filter(is_remote);
-        links.filter_map(|link| own_ips.iter().copied().find(|ip| link.is_at(&[*ip]))).collect()
+        let own_ip = |link: &Arc<Link>| own_ips.iter().copied().find(|ip| link.is_at(&[*ip]));
+        let mut ips = BTreeSet::new();
+        for peer in self.live_members() {
+            peer.with_conns(|conns| ips.extend(conns.links().filter(is_remote).filter_map(own_ip)));
+        }
+        ips
     }
 
     /// Returns how many live members have only relayed conns, and how many are reached directly. A member that
@@ -30,7 +34,7 @@ impl Endpoint {
         let mut relayed = 0;
         let mut direct = 0;
         for peer in self.live_members() {
-            match peer.links().iter().map(|link| link.scope()).min() {
+            match peer.with_conns(|conns| conns.links().map(|link| link.scope()).min()) {
                 Some(Scope::Relayed) => relayed += 1,
                 Some(Scope::Machine | Scope::Network) => direct += 1,
                 // Its conns were closed because they were idle.
