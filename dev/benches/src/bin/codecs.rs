@@ -7,7 +7,7 @@ use rumormill::{Call, Codec, Never, Node, Protocol, Secret};
 use rumormill_benches::{
     Outcome,
     options::Args,
-    report::{print_head, print_row, two_digits},
+    report::{print_head, print_row},
     rounds::Rounds,
     run_program,
 };
@@ -87,7 +87,7 @@ impl Bench {
         let orders: Vec<_> = (0..1000).map(|_| order(rng)).collect();
         let bytes: Vec<u8> = rng.random_iter().take(1_000_000).collect();
         let floats: Vec<f32> = rng.random_iter().take(10_000).collect();
-        print_head("µs for a call | default | postcard | ÷ postcard")?;
+        print_head("value | time of a call ÷ postcard")?;
         self.print_row("1 struct", &orders[0], &orders[0]).await?;
         self.print_row("1,000 structs", &orders, &orders).await?;
         self.print_row("1 MB in a `Vec<u8>`", &bytes, &bytes).await?;
@@ -105,11 +105,8 @@ impl Bench {
             rounds.add(DEFAULT, self.measure::<A, false>(default).await?);
             rounds.add(POSTCARD, self.measure::<B, true>(postcard).await?);
         }
-        let micros = |time: &Duration| time.as_secs_f64() * 1e6;
-        let [default, postcard] =
-            [DEFAULT, POSTCARD].map(|name| two_digits(rounds.median(name, micros)));
-        let ratio = rounds.ratio_cell(DEFAULT, POSTCARD, micros);
-        print_row(&format!("{row} | {default} | {postcard} | {ratio}"))
+        let ratio = rounds.ratio_cell(DEFAULT, POSTCARD, Duration::as_secs_f64);
+        print_row(&format!("{row} | {ratio}"))
     }
 
     fn serve<T: Body, const IS_POSTCARD: bool>(&self) -> Outcome {

@@ -72,7 +72,7 @@ async fn print_table(count: usize, time: Duration) -> Outcome {
     let owners = caller.owners(Placement::new("counters").among("role=holder".parse()?));
     timeout(JOIN_TIMEOUT, owners.wait_for(|table| table.members().len() == 2)).await?;
 
-    print_head("callers | shards, calls/s | `owners.call` | ÷ `owners.call`")?;
+    print_head("callers | calls/s of shards ÷ `owners.call`")?;
     for callers in [1, 8, 64] {
         let mut rounds = Rounds::default();
         for _ in 0..count {
@@ -81,9 +81,8 @@ async fn print_table(count: usize, time: Duration) -> Outcome {
             rounds.add(OWNERS, rate(callers, time, call_owner).await?);
             rounds.add(SHARDS, rate(callers, time, move |key| shards.call(key, Increment)).await?);
         }
-        let [shards, owners] = [SHARDS, OWNERS].map(|it| two_digits(rounds.median(it, f64::clone)));
         let ratio = rounds.ratio_cell(SHARDS, OWNERS, f64::clone);
-        print_row(&format!("{callers} | {shards} | {owners} | {ratio}"))?;
+        print_row(&format!("{callers} | {ratio}"))?;
     }
 
     let saved = caller.shard_client(Placement::new("saved"))?;

@@ -74,7 +74,7 @@ impl Bench {
         let server =
             self.start_server(self.builder().listen(LOOPBACK).tag("role", "server")).await?;
         let caller = self.builder().listen(LOOPBACK).join_all(server.addresses()).start().await?;
-        print_head("case | time, µs | baseline | its time, µs | ratio")?;
+        print_head("case | time, µs | baseline | ÷ baseline")?;
         self.time_agent(program, &caller, &server).await?;
         self.time_relay(&server).await?;
         self.time_calls(&caller, server.id()).await?;
@@ -137,10 +137,9 @@ impl Bench {
             rounds.add(case, time_case().await?);
             rounds.add(baseline, time_baseline().await?);
         }
-        let [time, baseline_time] =
-            [case, baseline].map(|it| two_digits(rounds.median(it, f64::clone)));
+        let time = two_digits(rounds.median(case, f64::clone));
         let ratio = rounds.ratio_cell(case, baseline, f64::clone);
-        print_row(&format!("{case} | {time} | {baseline} | {baseline_time} | {ratio}"))
+        print_row(&format!("{case} | {time} | {baseline} | {ratio}"))
     }
 
     fn builder(&self) -> NodeBuilder {
