@@ -64,8 +64,7 @@ pub enum Codec {
     /// fills a missing one that is an `Option` or has `#[serde(default)]`. It carries `Some(None)`, and writes a
     /// `Vec<u8>` in one piece.
     ///
-    /// The mark makes this codec and the others refuse each other's bytes. What the default of version 0.12
-    /// has stored is [`Postcard`](Self::Postcard).
+    /// The mark makes this codec and the others refuse each other's bytes.
     #[default]
     MarkedMessagePack,
 }

@@ -70,7 +70,7 @@ fn kind(rust: &str) -> String {
 }
 
 /// The line after which the page is generated.
-const MARK: &str = "<!-- The rest of this page is generated from host/src/json/. -->\n";
+const MARK: &str = "<!-- The rest of this page is generated from node/host/src/json/. -->\n";
 const SOURCES: [&str; 11] = [
     include_str!("node.rs"),
     include_str!("member.rs"),
