@@ -175,7 +175,8 @@ pub(crate) struct AdminArgs {
     /// the address in the configuration, then the default socket of `rumormill node`]
     #[arg(long, value_name = "ADDR")]
     admin: Option<AdminAddr>,
-    /// The file of the token, which tcp:// needs [default: the one in the configuration]
+    /// The file with the admin token, which is required if --admin is a tcp:// address [default: the one in the
+    /// configuration]
     #[arg(long, value_name = "FILE")]
     token: Option<PathBuf>,
     /// The configuration of the node, for its admin address and token. The command fails if a different node answers at

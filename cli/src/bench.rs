@@ -28,8 +28,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The command sends messages to a `rumormill serve`, which echoes them. For the first fifth of the run, it measures the
-round-trip time of one message at a time. Then it sends batches as fast as the server echoes them. SIGINT ends it
-early and prints the results so far.
+round-trip time of one message at a time. Then it sends batches as fast as the server echoes them. SIGINT ends it early
+and prints the results so far. To connect to a remote peer with encryption, pass --expect or --ca.
 
 With --broker and --topic, it measures a topic. For the first fifth of the run, it publishes one message at a time.
 Then it publishes as fast as the slowest subscriber can receive, or for a queue, as fast as all subscribers together
@@ -38,7 +38,7 @@ can.
 Example: rumormill bench tcp://127.0.0.1:7946 --size 64KiB --seconds 2
          rumormill bench --broker tcp://127.0.0.1:4322 --topic events --subscribers 8")]
 pub(crate) struct Args {
-    /// The address of a `serve`
+    /// The address of a `rumormill serve`
     #[cfg_attr(feature = "broker", arg(required_unless_present = "broker"))]
     #[cfg_attr(not(feature = "broker"), arg(required = true))]
     addr: Option<Addr>,
@@ -46,7 +46,7 @@ pub(crate) struct Args {
     #[cfg(feature = "broker")]
     #[arg(long, value_name = "ADDR", requires = "topic", conflicts_with_all = ["addr", "batch"])]
     pub(super) broker: Option<Addr>,
-    /// With --broker: the topic; its policy should not drop queued messages
+    /// With --broker: the topic to measure. Choose one that does not drop queued messages when it is full
     #[cfg(feature = "broker")]
     #[arg(long, value_name = "TOPIC", requires = "broker")]
     topic: Option<rumormill_broker::TopicName>,

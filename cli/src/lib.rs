@@ -107,7 +107,7 @@ enum Command {
     #[cfg(feature = "node")]
     #[command(flatten)]
     Node(node::Command),
-    /// Test the routes to all members or to one, or measure round trips to a `serve`
+    /// Test the routes to members, or measure round trips to an echo server
     Ping(ping::Args),
 }
 
@@ -259,9 +259,10 @@ const AFTER_HELP: &str = if cfg!(feature = "admin") {
 Environment: RUMORMILL_CONFIG is the default of --config, and RUMORMILL_ADMIN that of --admin. Each key of a
 configuration has a variable, which overrides the file: RUMORMILL__GOSSIP__PACKET=1400 sets gossip.packet.
 
-Files: Commands find a running node by its socket, $XDG_RUNTIME_DIR/rumormill/admin.sock, or, if that variable
-is not set, /tmp/rumormill-UID/admin.sock. The socket of a broker is broker-admin.sock beside it. On Windows they are
-named pipes, \\\\.\\pipe\\rumormill-USERNAME-admin and -broker-admin.
+Files: Commands find a running node by its socket, $XDG_RUNTIME_DIR/rumormill/admin.sock, or, if that variable is not
+set, /tmp/rumormill-UID/admin.sock. The socket of a broker is broker-admin.sock beside it. Windows uses named pipes
+instead: \\\\.\\pipe\\rumormill-USERNAME-admin for a node, and \\\\.\\pipe\\rumormill-USERNAME-broker-admin for a
+broker.
 
 Example: rumormill init orders && rumormill node    # on the first machine
          rumormill invite                           # there; prints one line

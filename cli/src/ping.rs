@@ -15,21 +15,23 @@ With --all, the node that runs on this machine tests each transport to each memb
 any faults that they see on their routes to other nodes. The command prints a table of the results, and below it the
 conclusions. Exits with 1 if there is a fault, else with 0.
 
-If you name a member, the running node tests each route to it with a new dial: whether it connects, whether both nodes
-admit each other, the round trip, whether large messages pass, and the packet loss of datagrams. If you give an
-address together with --admin, --token, --config or --json, the running node runs the same tests on that address.
-Exits with 0 if a route passes all tests, whatever its loss, else with 1.
+If you name a member, the running node opens a new connection over each route to that member. It checks that both nodes
+admit each other and that large messages pass, and it measures the round-trip time and the loss of datagrams. The exit
+code is 0 if at least one route passes the checks, and 1 otherwise. Lost datagrams do not affect it.
 
-If you give an address without those options, the command itself sends messages to a `rumormill serve` at that
-address. It exits with 0 if it receives at least one reply, or if it finds a node there instead of an echo server.
-SIGINT stops it and prints the summary.
+If you give an address, the command itself sends messages to a `rumormill serve` at that address. It exits with 0 if it
+receives at least one reply, or if it finds a node there instead of an echo server. SIGINT stops it and prints the
+summary.
+
+You can also let the running node test an address as it would test a member. The command does that if you add any of
+the options for a node: --admin, --token, --config or --json.
 
 Example: rumormill ping udp://127.0.0.1:7946 -c 4 -i 200ms
          rumormill ping --all
          rumormill ping db-1 -c 3
          rumormill ping tcp://10.0.0.7:7946 --config node.toml")]
 pub(crate) struct Args {
-    /// An address, or the name or id of a member. With --cluster, you can write NODEID@ADDR to require that the node
+    /// An address, or the name or id of a member. With --cluster, you can write NODEID@ADDR to require that the server
     /// at ADDR has this id
     // Clap does not require an argument that conflicts with a given one.
     #[arg(value_name = "ADDR", required = true)]

@@ -15,8 +15,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A node lists its own invitations. A node with the issuer's key also lists the tickets of offline nodes, and expired
-tickets. ISSUER shows the start of the id of the key that signed the member's ticket.
+A node lists its own invitations, and the tickets and removals that it knows of. To see expired tickets and those of
+offline nodes, ask a node that has the issuer's key. ISSUER shows the start of the id of the key that signed the
+member's ticket.
 
 Example: rumormill admission")]
 pub(crate) struct Args {

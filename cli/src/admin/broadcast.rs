@@ -12,9 +12,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the number and the origin of the rumor. The command does not wait until it has arrived; `rumormill events`
-shows it on the other nodes.
-With --topic, `rumormill events --topic` shows the message on all nodes.
+A rumor is a broadcast message without a topic. The command prints its sequence number and the id of the sending node,
+and does not wait until the rumor has arrived; `rumormill events` shows it on the other nodes. To see a message that
+you publish on a topic, run `rumormill events --topic NAME` on any node.
 
 Example: rumormill broadcast 'deploy 7 begins'
          rumormill broadcast --topic invalidate user/42")]

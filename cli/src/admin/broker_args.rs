@@ -13,7 +13,7 @@ pub(super) struct BrokerArgs {
     /// [default: RUMORMILL_ADMIN, then the default socket of `rumormill broker`]
     #[arg(long, value_name = "ADDR")]
     admin: Option<AdminAddr>,
-    /// The file of the token, which tcp:// needs
+    /// The file with the admin token, which is required if --admin is a tcp:// address
     #[arg(long, value_name = "FILE")]
     token: Option<PathBuf>,
     /// Explained by an error, since other commands have it

@@ -20,7 +20,7 @@ pub(crate) struct Args {
     /// The line that `rumormill invite` has printed, or the id that `rumormill admission` lists
     #[arg(value_name = "INVITATION", required_unless_present = "all", conflicts_with = "all")]
     invitation: Option<String>,
-    /// Cancel all invitations that the node has made, even those that it does not list
+    /// Cancel all unused invitations that the node has made
     #[arg(long)]
     all: bool,
     #[command(flatten)]

@@ -14,9 +14,9 @@ use crate::{Result, output, signals::Signals};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the address of a page that shows members, events, topics and traffic as they change, and serves it to
-browsers on this machine until it is interrupted. The address works only once. On a terminal with a desktop, the
-browser is opened. If no node is running, the page shows the broker.
+Serves a page to browsers on this machine until you interrupt the command. The page shows members, events, topics and
+traffic as they change. The command prints a single-use login link. If you run the command in a terminal on a desktop,
+it also opens your browser. If no node is running, the page shows the broker.
 
 Example: rumormill dashboard --view bob.sock --view carol.sock")]
 pub(crate) struct Args {

@@ -24,7 +24,8 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Runs until the node leaves or the command is interrupted. If the output is read too slowly, a line reports how many
-events were missed. Times are in UTC. If the token is replaced, the command ends with exit code 1.
+events were missed. Times are in UTC. If you connect with --token and the node's token is then replaced, the command
+exits with code 1.
 
 Example: rumormill events --history 100
          rumormill events --topic invalidate

@@ -14,8 +14,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the member that answers at the address. If that member fails or leaves, this node joins whichever node listens
-there next. After a restart, this node uses only the addresses in its configuration.
+Prints the member that answers at the address. The node remembers the address, and dials it again if that member fails
+or leaves. After a restart, this node uses only the addresses in its configuration.
 
 Example: rumormill join tcp://10.0.0.7:7946")]
 pub(crate) struct Args {

@@ -15,9 +15,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if too few members
-have confirmed that it leaves, if a shutdown hook of its program has failed or timed out, if no member has received
-its last broadcasts, or if its broker had undelivered messages.
+Waits until the node has left, for up to leave.deadline of its configuration. Exits with 1 if the node did not leave
+cleanly, for one of these reasons: too few members confirmed the leave; a shutdown hook failed or timed out; the node's
+last broadcasts reached no member; or the node's broker had undelivered messages.
 
 Example: rumormill leave --admin /run/rumormill/admin.sock")]
 pub(crate) struct Args {

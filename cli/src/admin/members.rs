@@ -19,13 +19,13 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Members are sorted by name, and a star marks the node itself. REACHED shows the transport that carries calls, followed
-by the one for probes if that differs. For a relayed member, it shows the relay. FALLBACK in this column means that a
-transport has failed, and another one carries its traffic. A dash means that no connection is open and none was
-needed. RTT is the round-trip time, HEARD the time since the member last sent something, and FOR the time since its
-status changed. If the output is a pipe, no value is shortened. A failed member is shown as replaced if another node
-has taken over its name. A live member that accepts no work is shown as starting, draining or degraded. A member is
-degraded while it loses most of its traffic, or stalls again and again.
+Members are sorted by name, and a star marks the node itself. The column REACHED shows which transport carries calls to
+the member. If probes use another transport, it shows both. For a relayed member, it shows the relay. FALLBACK in this
+column means that a transport has failed, and another one carries its traffic. A dash means that the node currently
+needs no connection to the member. RTT is the round-trip time, HEARD the time since the member last sent something, and
+FOR the time since its status changed. Long values are shortened, unless the output is a pipe. A failed member is shown
+as replaced if another node has taken over its name. A live member that accepts no work is shown as starting, draining
+or degraded. A member is degraded while it loses most of its traffic, or stalls again and again.
 
 Example: rumormill members --status alive,suspected --name 'db-*'")]
 pub(crate) struct Args {

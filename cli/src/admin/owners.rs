@@ -12,10 +12,10 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints the id and the name of each owner, starting with the first owner, and exits with 1 if there is none. If the
-node's program uses a placement with this name, the command uses the rules of that placement. If it does not, or if
-you set any rule with an option, the command uses the options and their defaults. Ownership is not a lock: nodes can
-disagree for seconds after a change, and during a partition.
+Prints the id and the name of each owner, starting with the first owner, and exits with 1 if there is none. The options
+below set the rules for choosing owners. If you pass none of them, the command uses the rules that the node's program
+has set for this placement, or else the defaults. Ownership is not a lock: nodes can disagree for seconds after a
+change, and during a partition.
 
 Example: rumormill owners carts cart/42
          rumormill owners backups db-7 --among role=backup --replicas 2")]
@@ -37,7 +37,7 @@ struct Rules {
     /// Only members whose tags match, as in role=store,zone!=b [default: all]
     #[arg(long, value_name = "SELECTOR")]
     among: Option<String>,
-    /// The number of partitions [default: 4096]
+    /// The number of groups into which keys are hashed [default: 4096]
     #[arg(long, value_name = "N")]
     partitions: Option<u32>,
     /// The number of owners of each key [default: 1]
@@ -58,7 +58,7 @@ struct Rules {
     /// Like --by-name, but if several eligible members have the same name, use only the one that started first
     #[arg(long)]
     one_per_name: bool,
-    /// While too few members are ready, also use those that their program has marked as degraded
+    /// While fewer than --min-members are ready, also use members that have declared themselves degraded
     #[arg(long)]
     fall_back_to_degraded: bool,
 }

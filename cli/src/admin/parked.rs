@@ -20,8 +20,8 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A queue parks a job that has used up its redelivery delays, and tries it again only now and then. Over TCP,
-listing and changing jobs needs the token of admin.token.
+If a job has failed several times (five by default), its queue parks it, and retries it only now and then. To list or
+change jobs over TCP, pass the broker's admin token with --token.
 
 Example: rumormill parked list
          rumormill parked list jobs

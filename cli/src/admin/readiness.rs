@@ -13,8 +13,9 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The node stays a member, and finishes its work. Within seconds its keys move to other members, callers of its service
-prefer others, and /readyz answers 503. That lasts until `rumormill ready`, a restart, or until its program sets
-another readiness. With node.health_ttl and a state directory, the node stays drained after a restart.
+prefer others, and /readyz answers 503. The node stays drained until you run `rumormill ready`, or until its program
+sets another readiness. After a restart, it is still drained only if it has a state directory and is configured for
+health checks (node.health_ttl).
 
 Example: rumormill drain")]
 pub(crate) struct DrainArgs {

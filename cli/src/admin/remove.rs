@@ -13,8 +13,9 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Revokes the key of the member, whether it is running or not. All members learn of the revocation, including those that
-are offline now, and refuse that key. Run it on a machine with the issuer's key, or on any machine of a cluster with a
-secret. If the removal cannot be saved, the command fails, and you can safely repeat it.
+are offline now, and refuse that key. Run the command on a machine that has the issuer's key. If the cluster uses a
+shared secret, you can run it on any member. If the removal cannot be saved, the command fails, and you can safely
+repeat it.
 
 Example: rumormill remove db-7")]
 pub(crate) struct Args {

@@ -23,11 +23,11 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Shows all topics every second until it is interrupted: subscribers, messages published and delivered per
-second, queued messages, messages dropped and refused since the start, and parked jobs. A star marks topics
-whose publishers have to wait. If a reload removes a queue from the configuration, the ROUTING column shows `removed`
-for that queue until it is empty. If the output is a pipe, numbers are not abbreviated, and each line has a timestamp.
-Dropped messages include those that a queue without a dead-letter topic has given up.
+Shows all topics every second until it is interrupted: subscribers, messages published and delivered per second, queued
+messages, messages dropped and refused since the start, and parked jobs. A job counts as dropped if its queue discards
+it after the last failed delivery. A star marks topics whose publishers have to wait. If a reload removes a queue from
+the configuration, the ROUTING column shows `removed` for that queue until it is empty. If the output is a pipe,
+numbers are not abbreviated, and each line has a timestamp.
 
 Example: rumormill topics
          rumormill topics --json | jq '.[] | {topic, queued}'")]

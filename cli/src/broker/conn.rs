@@ -30,8 +30,8 @@ use crate::{
 /// The options for the conn to a broker.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectArgs {
-    /// The address of the broker [default: tcp://127.0.0.1:4322; if that connection fails and a node runs on this
-    /// machine, the brokers of that node's cluster]
+    /// The address of the broker. By default, the command tries tcp://127.0.0.1:4322. If that fails, it asks the node
+    /// on this machine for a broker in its cluster
     #[arg(long, value_name = "ADDR")]
     broker: Option<Addr>,
     /// The admin address of a node: the path of its socket, or tcp://HOST:PORT. The command then connects to a broker
@@ -39,14 +39,15 @@ pub(crate) struct ConnectArgs {
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "ADDR", conflicts_with = "broker")]
     admin: Option<rumormill_host::admin::AdminAddr>,
-    /// The file of the token, which --admin tcp:// needs
+    /// The file with the admin token, which is required if --admin is a tcp:// address
     #[cfg(feature = "admin")]
     #[arg(long, value_name = "FILE", conflicts_with = "broker")]
     token: Option<std::path::PathBuf>,
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the broker must prove to have; for an encrypted address that is not on the loopback, you need this
-    /// option, a certificate hash or a CA
+    /// The node id that the broker must prove to have. To connect to a remote broker with encryption, pass this option
+    /// or --ca. You need neither if you copy the address from the broker's output, because that address includes the
+    /// broker's identity
     #[arg(long, value_name = "NODEID")]
     expect: Option<NodeId>,
     #[command(flatten)]

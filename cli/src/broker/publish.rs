@@ -37,10 +37,11 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The line ending, LF or CR LF,
-is not included; --file - publishes all bytes as they are. The exit code is 1 if any message was lost, refused or too
-long, or if the broker has not acknowledged it by the --deadline. After a signal the command still sends the messages
-that it has read; a second signal ends it at once.
+Without MESSAGE and --file, each line of standard input is a message, of up to 16 MiB. The line ending (LF or CR LF) is
+removed. To publish all of standard input unchanged as one message, pass `--file -`.
+
+The exit code is 1 if any message was lost, refused or too long, or if the broker has not acknowledged it by the
+--deadline. After a signal the command still sends the messages that it has read; a second signal ends it at once.
 
 Example: rumormill pub events 'hello'
          rumormill pub time 'now?' --request 2s
@@ -55,13 +56,13 @@ pub(crate) struct Args {
     /// Publish the content of this file as one message; - stands for standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// How often to publish the message, or how many lines of standard input to publish [default: 1, or all]
+    /// Publish the message N times (by default once). If the messages come from standard input, stop after N lines
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// The limit of messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Print how many messages the broker has queued
+    /// At the end, print how many of the messages the broker has accepted
     #[arg(long)]
     ack: bool,
     /// How long to wait at the end for all messages to be sent and acknowledged [default: keep waiting while acks

@@ -22,11 +22,12 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Prints a line for each request, and publishes the reply to the request's reply-to topic. A message without a reply-to
-topic is only printed. If the connection to the broker is lost, the command connects again. It ends on a signal, after
---count replies, or with exit code 1 when the topic has ended.
+topic is only printed. If the connection to the broker is lost, the command connects again. It exits on a signal, or
+after the number of replies that --count sets. If the broker ends the subscription, it exits with code 1.
 
-A job of a queue is acked when the broker has received its reply. A job that needs no reply is acked when it is
-written to a terminal or a file, and stays in its queue if standard output is a pipe or a socket.
+If the topic is a queue, the command acks each job once the reply has reached the broker. A job without a reply-to
+topic is acked once it has been printed to a terminal or a file. If the output is a pipe or a socket, such a job stays
+in its queue, because the reader might never process it.
 
 Example: rumormill reply time 'noon'
          rumormill pub time 'now?' --request 2s")]

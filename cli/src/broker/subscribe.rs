@@ -38,13 +38,14 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints each message and a line break; with several topics or a pattern, the topic comes first. On a terminal
-control characters are escaped. Gaps, and the reason why a topic has ended, go to standard error. If the connection to
-the broker is lost, the command reconnects. It ends on a signal, after --count messages, or with exit code 1 when all
-topics have ended.
+Prints each message and a line break; with several topics or a pattern, the topic comes first. If the output is a
+terminal, control characters are escaped. If messages were missed, or the broker ends a subscription, a notice goes to
+standard error. If the connection to the broker is lost, the command reconnects. It exits on a signal, or after --count
+messages. If all its subscriptions have ended, it exits with code 1.
 
-A job of a queue is acked when it is written to a terminal or a file. If the output is a pipe or a socket, the command
-cannot know which jobs the reader has started, so you have to pass --count 1 or --ack-on-write.
+If a topic is a queue, each job is acked when it has been written to a terminal or a file. By default, the command
+refuses to write jobs to a pipe or a socket, because they would be lost if the reader exits early. Pass --count 1 to
+take a single job, or --ack-on-write to accept the risk.
 
 Example: rumormill sub events
          rumormill sub 'orders.*.new'

@@ -14,8 +14,9 @@ use crate::{Result, error::CommandError};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A cluster with admission.issuers admits only nodes with a ticket that one of these issuers has signed. An issuer
-is a key that `rumormill keygen` creates; do not keep it on the nodes.
+A cluster with admission.issuers admits only nodes with a ticket that one of these issuers has signed. These commands
+are for issuing tickets by hand, instead of with `rumormill invite`. Create the issuer's key with `rumormill keygen`,
+and keep it off the nodes.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --out node.ticket")]
 pub(crate) struct Args {

@@ -23,7 +23,7 @@ pub(crate) struct Identity {
     /// With --ca: the certificate of this program, followed by any intermediate certificates
     #[arg(long, value_name = "FILE", requires_all = ["ca", "key"])]
     cert: Option<PathBuf>,
-    /// With --ca: the private key of that certificate, in a file that only its owner can read
+    /// With --ca: the private key for --cert, in a file that only its owner can read
     #[arg(long, value_name = "FILE", requires_all = ["ca", "cert"])]
     key: Option<PathBuf>,
 }

@@ -21,8 +21,7 @@ use crate::{
 pub(crate) struct Peer {
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The id that the peer must prove to have. Without it, `ping` accepts any peer and prints its id, and `bench`
-    /// refuses an encrypted connection to a remote peer that it cannot verify in another way
+    /// The node id that the peer must prove to have
     #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
     expect: Option<NodeId>,
     /// With --ca: the DNS name or URI that must be in the peer's certificate [default: the host of ADDR]

@@ -23,7 +23,7 @@ use crate::{
 
 #[derive(Debug, PartialEq, clap::Args)]
 pub(crate) struct EchoArgs {
-    /// Send signed requests to a node that was started with `rumormill serve --cluster NAME`
+    /// Send signed requests to an echo server that was started with `rumormill serve --cluster NAME`
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with_all = ["ca", "expect", "expect_name"])]
     cluster: Option<String>,

@@ -34,14 +34,14 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 SIGINT or SIGTERM sends the pending replies and closes all connections; a second signal ends the program at once. At
-stdio://, the server serves the program that has started it, and exits when that connection closes.
+stdio://, the server talks to its parent process over standard input and output, and exits when they are closed.
 
 Example: rumormill serve tcp://127.0.0.1:7946 udp://127.0.0.1:7946")]
 pub(crate) struct Args {
     /// The addresses to listen at; port 0 stands for any free port
     #[arg(value_name = "ADDR", required = true)]
     addrs: Vec<Addr>,
-    /// Run a node of this cluster, which replies to signed requests only
+    /// Reply only to signed requests for this cluster, as `ping --cluster NAME` sends them
     #[cfg(feature = "endpoint")]
     #[arg(long, value_name = "NAME", conflicts_with = "ca")]
     cluster: Option<String>,

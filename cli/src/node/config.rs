@@ -40,8 +40,8 @@ enum Command {
 struct CheckArgs {
     #[command(flatten)]
     sources: SourceArgs,
-    /// Compare with this file: print which changes a reload would apply, and which need a restart; exit with 1 if
-    /// any does
+    /// Compare with this file: print which changes a reload would apply, and which need a restart; exit with 1 if a
+    /// restart is needed
     #[arg(long, value_name = "OLD")]
     against: Option<PathBuf>,
 }
@@ -63,7 +63,7 @@ struct DefaultArgs {
     /// The name of the cluster [default: a new one]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// Admit every node that knows the name of the cluster [default: the file chooses no admission]
+    /// Admit every node that knows the name of the cluster [default: leave admission unset, for you to fill in]
     #[arg(long)]
     open: bool,
     /// Print the configuration of a broker, not of a node

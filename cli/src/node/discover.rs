@@ -15,16 +15,17 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Prints an address in each line, with its node id if the source knows it. No node is started, and no address is
-dialled. For a host without a scheme or a port, this command shows tcp and 7946, whereas a node would use the scheme
-and the port at which it listens.
+Prints an address in each line, with its node id if the source knows it. No node is started, and no address is dialled.
+If the source gives only a host, this command adds tcp and the port 7946. A node would add the scheme and the port of
+its own listen address instead.
 
-Exit codes: 0 if addresses were found, 1 if none were or the answer has a problem, 2 if the source is invalid.
+Exit codes: 0 if addresses were found, 1 if the source has found none or reported a problem, 2 if the source is
+invalid.
 
 Example: rumormill discover 'srv://_rumormill._tcp.example.com?scheme=tls'
          rumormill discover mdns --cluster orders")]
 pub(crate) struct Args {
-    /// A source, as in the key discover [default: list the sources and their options]
+    /// A discovery source, such as srv://NAME or mdns [default: list the sources and their options]
     source: Option<String>,
     /// The cluster whose nodes mdns finds [default: all]
     #[arg(long, value_name = "NAME", requires = "source")]

@@ -22,16 +22,18 @@ If you pass neither --config nor --cluster, the node loads the configuration fro
 init` saves it there, and so does joining with an invitation. The default state directory is systemd's
 STATE_DIRECTORY, or else ~/.local/state/rumormill.
 
-Prints the node's addresses, and a line for each rumor and message. It also prints a line when a member joins, is
-suspected, fails, returns or leaves. The node echoes each request back to its sender. Its log goes to standard error.
+Prints the node's addresses, and a line for each message and each rumor (a broadcast) that it receives. It also prints
+a line when a member joins, is suspected, fails, returns or leaves. The node echoes each request back to its sender.
+Its log goes to standard error.
 
-On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second
-signal ends it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads
-its configuration. It applies all changes, or none if any of them is invalid or needs a restart. New credentials and
-revocations take effect even if the reload is refused.
+On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second signal ends
+it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads its
+configuration. Secrets, tickets, tokens and revocations are applied at once. The other changes are applied together,
+and only if all of them are valid and none needs a restart.
 
-Exit codes: 0 if the node has left its cluster; 1 if the node has failed, if no member has received its last
-broadcasts, or if its broker had undelivered messages; 2 if its configuration is invalid.
+The exit code is 0 if the node has left its cluster, 1 if the node has failed, and 2 if the configuration is invalid.
+It is also 1 if the node's last broadcasts reached no member, or if the node hosted a broker that still had undelivered
+messages.
 
 Example: rumormill node --join rm1…
          rumormill node --cluster docs --open --preset local --listen tcp://127.0.0.1:0
@@ -59,8 +61,8 @@ struct KeyFlags {
     /// The cluster's name (node.cluster)
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// The name of the node (node.name) [default: the name in its ticket; otherwise the host name, except with
-    /// --preset local]
+    /// The name of the node (node.name). The default is the name in the node's ticket (see `rumormill ticket`), or
+    /// else the host name. With --preset local, the node is left unnamed instead of using the host name
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// The file of its key, from `keygen` (node.identity) [default: a fresh key for each start]
@@ -85,7 +87,8 @@ struct KeyFlags {
     /// Admit nodes with a ticket of this issuer (admission.issuers); repeatable
     #[arg(long, value_name = "NODEID")]
     issuer: Vec<NodeId>,
-    /// An address to listen at (listen); repeatable. Without a scheme, as in :7946, over tcp and udp
+    /// An address to listen at (listen); repeatable. If the address has no scheme, the node listens on both tcp and
+    /// udp
     #[arg(long, value_name = "ADDR", value_parser = defaults::listen)]
     listen: Vec<Addrs>,
     /// An address at which others reach the node (advertise); repeatable. An address without a scheme is advertised
@@ -96,8 +99,8 @@ struct KeyFlags {
     /// invitation, or - to read one from standard input [default: RUMORMILL_INVITATION]
     #[arg(long, value_name = "ADDR")]
     join: Vec<String>,
-    /// A source of addresses to join, such as srv://NAME (discover); repeatable. With mdns and a secret, the defaults
-    /// are --cluster local and --listen :7946
+    /// A source of addresses to join, such as srv://NAME or mdns (discover); repeatable. With mdns and a secret, two
+    /// other options get defaults: --cluster defaults to "local", and --listen to port 7946
     #[arg(long, value_name = "SOURCE")]
     discover: Vec<String>,
     /// The kind of network: lan, wan, satellite, local (node.preset)

@@ -11,7 +11,8 @@ use crate::{Result, output};
 #[command(after_help = "\
 Writes two keys and the node's configuration into the state directory. One key identifies the node. The other,
 issuer.key, lets it invite other nodes. `rumormill node` then starts the node, and `rumormill invite` adds machines.
-Back up issuer.key: without it, you cannot invite or remove nodes, and their tickets are not renewed.
+Each invited node gets a ticket, which proves its membership and has to be renewed. Back up issuer.key: without it, you
+cannot invite nodes, remove them or renew their tickets.
 
 Example: rumormill init orders && rumormill node")]
 pub(crate) struct Args {

@@ -14,8 +14,8 @@ pub(crate) struct ConfigArgs {
     /// The file of the configuration [default: RUMORMILL_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Set a configuration key, overriding the file and the environment. An option that names a key in parentheses is
-    /// short for --set with that key
+    /// Set a configuration key, overriding the file and the environment. Many other options are short for --set, and
+    /// their help shows their key in parentheses
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }

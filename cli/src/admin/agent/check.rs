@@ -24,9 +24,9 @@ use crate::{
 #[command(
     mut_arg("json", |arg| arg.hide(true)),
     after_help = "\
-The node is ready while the program exits with 0. The node accepts no work after a failed run, or after this command
-has ended. Start the node with --health-ttl, so that it also accepts no work before the first run. Run one check for
-each node.
+The command runs the program at regular intervals. The node is ready if the latest run exited with 0. The node accepts
+no work after a failed run, or after this command has ended. Start the node with --health-ttl, so that it also accepts
+no work before the first run. Run one check for each node.
 
 The program runs without a shell. The command waits until the node is running, and reconnects if the node restarts.
 

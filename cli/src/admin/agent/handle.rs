@@ -45,8 +45,8 @@ standard error. The program gets SIGTERM at the caller's deadline, which is 5 s 
 SIGKILL 2 s later. TRACEPARENT and TRACESTATE have the trace context of the call, if it has one.
 
 The program runs without a shell. When the program ends, its process group is killed. The command waits until the node
-is running, and reconnects if the node restarts. After SIGTERM or SIGINT, it finishes the calls that the node has
-accepted, for up to 5 s.
+is running, and reconnects if the node restarts. If the command itself gets SIGTERM or SIGINT, it finishes the calls
+that the node has accepted, for up to 5 s.
 
 Example: rumormill handle load/1 --from any -- uptime
          rumormill handle backup/1 --from node1… --concurrency 1 --timeout 10m -- ./backup"

@@ -6,8 +6,8 @@ use rumormill_state::Selector;
 /// Which members are listed. Each filter that is given has to match.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Filter {
-    /// Only members with one of these statuses: alive, suspected, failed, left, and for live ones ready, starting,
-    /// draining, degraded
+    /// Only members with one of these statuses: alive, suspected, failed or left. You can also select live members by
+    /// their readiness: ready, starting, draining or degraded
     #[arg(long, value_name = "STATUS", value_delimiter = ',', hide_possible_values = true,
         value_parser = ["alive", "suspected", "failed", "left", "ready", "starting", "draining", "degraded"])]
     status: Vec<String>,

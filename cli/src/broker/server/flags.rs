@@ -12,14 +12,15 @@ use crate::service::{ConfigArgs, FlagNames, KeyFlag, list};
 By default it listens at tcp://127.0.0.1:4322, which is also the default of `pub` and `sub`. It prints a line for
 each address and then `ready`. Its log goes to standard error.
 
-A topic without an access list admits local clients, and holders of a certificate. Clients of a listener for browsers
-never count as local. If any listener has accounts, a topic without an access list admits clients that log in to an
-account. Being local is then no longer enough. --open admits all clients.
+A topic without an access list admits clients that have a certificate from the broker's CA, or that log in with a NATS
+account. If you have configured no accounts, it also admits local clients. Those are the clients on this machine,
+unless they use WebSocket or WebTransport. To admit all clients to topics without an access list, pass --open.
 
-On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline;
-it prints what could not be delivered. A second signal ends it at once. On SIGHUP, and when the configuration has
-changed, the broker reads it again, and applies all changes, or none if one is invalid or needs a restart.
-On SIGUSR2 it gives NATS clients 10 s to leave (lame duck mode), and then stops. SIGUSR1 has no effect.
+On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline; it
+prints what could not be delivered. A second signal ends it at once. The broker reloads its configuration on SIGHUP,
+and whenever the file changes. Credentials and access lists are applied at once. The other changes are applied
+together, and only if all of them are valid and none needs a restart. On SIGUSR2 it gives NATS clients 10 s to leave
+(lame duck mode), and then stops. SIGUSR1 has no effect.
 
 Exit codes: 0 if all messages were delivered, 1 if some were not or the broker has failed, 2 if its configuration is
 invalid.
@@ -68,7 +69,7 @@ struct KeyFlags {
     /// With --ca: the broker's certificate, followed by any intermediate certificates (server.cert)
     #[arg(long, value_name = "FILE")]
     cert: Option<String>,
-    /// With --ca: the private key of that certificate, in a file that only its owner can read (server.key)
+    /// With --ca: the private key for --cert, in a file that only its owner can read (server.key)
     #[arg(long, value_name = "FILE")]
     key: Option<String>,
     /// The Unix socket for administration, or off (admin.socket)

@@ -24,8 +24,9 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 If the file of --out exists, it is replaced atomically, so a running node can reload it at any time. With --out, the
-command prints the serial of the ticket. It notes the ticket in the file KEY.issued, so that `ticket revoke` finds it
-by name or id. If a member has the issuer's key, it keeps renewing the ticket, each time for the same number of days.
+command prints the serial of the ticket. The ticket is recorded in a file beside the key, such as issuer.key.issued, so
+that you can later revoke it by the node's name or id. If any member of the cluster has the issuer's key, that member
+renews the ticket automatically, each time for the same number of days.
 
 Example: rumormill ticket issue --cluster c --key issuer.key --node NODEID --days 30 --out node.ticket")]
 pub(super) struct Args {

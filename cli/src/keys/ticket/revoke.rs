@@ -32,11 +32,12 @@ pub(super) struct Args {
     /// The file of the list; it is created if it does not exist
     #[arg(long, value_name = "FILE", default_value = "revoked")]
     list: PathBuf,
-    /// Accept a serial even if it looks as if jq or a spreadsheet has rounded it
+    /// Serials are large numbers, which jq and spreadsheets round. A serial that seems to have been rounded is
+    /// therefore refused, unless you pass this option
     #[arg(long)]
     exact: bool,
-    /// The name or id of a node, a ticket as a file or as text, or its serial. If you name none, the command only
-    /// creates the list
+    /// The tickets to revoke. Give each as a node name, a node id, a ticket file, the text of a ticket, or a ticket's
+    /// serial. If you name none, the command only creates the list
     #[arg(value_name = "TICKET")]
     tickets: Vec<String>,
 }
