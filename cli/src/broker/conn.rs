@@ -45,9 +45,9 @@ pub(crate) struct ConnectArgs {
     token: Option<std::path::PathBuf>,
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The node id that the broker must prove to have. To connect to a remote broker with encryption, pass this option
-    /// or --ca. You need neither if you copy the address from the broker's output, because that address includes the
-    /// broker's identity
+    /// Connect only if the broker has this id, which is its public key. To connect to a remote broker with encryption,
+    /// pass this option or --ca. You need neither if you copy the address from the broker's output, because that
+    /// address includes the broker's identity
     #[arg(long, value_name = "NODEID")]
     expect: Option<NodeId>,
     #[command(flatten)]

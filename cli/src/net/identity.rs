@@ -14,10 +14,10 @@ use crate::{Result, error::CommandError, output};
 #[derive(Debug, PartialEq, clap::Args)]
 #[command(next_help_heading = "Identity, for transports that authenticate peers")]
 pub(crate) struct Identity {
-    /// The file of the key, from `keygen` [default: a new key for this run]
+    /// The private key with which this command identifies itself, from `keygen` [default: a new key for this run]
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Authenticate by certificate instead of node id: the CA certificates, in PEM
+    /// A PEM file of CA certificates. With this option, both sides authenticate with certificates instead of node ids
     #[arg(long, value_name = "FILE", requires_all = ["cert", "key"])]
     ca: Option<PathBuf>,
     /// With --ca: the certificate of this program, followed by any intermediate certificates

@@ -21,7 +21,7 @@ use crate::{
 pub(crate) struct Peer {
     #[command(flatten)]
     timeout_args: TimeoutArgs,
-    /// The node id that the peer must prove to have
+    /// Connect only if the peer has this id, which is its public key
     #[arg(long, value_name = "NODEID", conflicts_with = "expect_name")]
     expect: Option<NodeId>,
     /// With --ca: the DNS name or URI that must be in the peer's certificate [default: the host of ADDR]
@@ -47,7 +47,7 @@ pub(crate) struct TimeoutArgs {
     /// 30s)
     #[arg(long, value_name = "PRESET", default_value = "lan", hide_possible_values = true)]
     timeouts: Preset,
-    /// How long to wait for a reply [default: the read timeout of --timeouts]
+    /// How long to wait for the broker or server to respond. This overrides the read timeout of --timeouts
     #[arg(short = 'W', long, value_name = "TIMEOUT", value_parser = quantity::duration)]
     wait: Option<Duration>,
 }

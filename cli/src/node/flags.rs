@@ -31,8 +31,8 @@ it at once. On SIGHUP, and when the configuration or a file that it names has ch
 configuration. Secrets, tickets, tokens and revocations are applied at once. The other changes are applied together,
 and only if all of them are valid and none needs a restart.
 
-The exit code is 0 if the node has left its cluster, 1 if the node has failed, and 2 if the configuration is invalid.
-It is also 1 if the node's last broadcasts reached no member, or if the node hosted a broker that still had undelivered
+The exit code is 0 if the node has left its cluster, 1 after a fatal error, and 2 if the configuration is invalid. It
+is also 1 if the node's last broadcasts reached no member, or if the node hosted a broker that still had undelivered
 messages.
 
 Example: rumormill node --join rm1…
@@ -128,7 +128,8 @@ struct KeyFlags {
     /// A tag, by which selectors find the node (node.tags); repeatable
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<String>,
-    /// How long the node stays ready after each POST /health from your service (node.health_ttl)
+    /// Keep the node ready only while your service sends POST /health to the admin API at least this often
+    /// (node.health_ttl)
     #[arg(long, value_name = "DURATION")]
     health_ttl: Option<String>,
     /// The format of the log: text or json (log.format)

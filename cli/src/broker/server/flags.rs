@@ -63,7 +63,8 @@ struct KeyFlags {
     /// The file of its key, from `keygen` (server.identity)
     #[arg(long, value_name = "FILE")]
     identity: Option<String>,
-    /// Authenticate clients by certificate instead of node id: the CA certificates, in PEM (server.ca)
+    /// A PEM file of CA certificates (server.ca). With this option, clients authenticate with certificates instead of
+    /// node ids
     #[arg(long, value_name = "FILE")]
     ca: Option<String>,
     /// With --ca: the broker's certificate, followed by any intermediate certificates (server.cert)
