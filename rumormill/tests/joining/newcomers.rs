@@ -96,6 +96,25 @@ async fn a_cold_start_is_synced_within_five_seconds_of_its_last_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_nodes_of_a_cold_start_are_synced_within_a_round_trip_of_each_other() {
+    let cluster = Cluster::new(shifted(6));
+    let latency = SECOND / 100;
+    cluster.network().set_default_link(Link { latency, ..Link::default() });
+    let mut nodes = Vec::new();
+    for number in 0..8 {
+        nodes.push(start(&cluster, &format!("n{number}"), &["n0"]).await);
+        pause(SECOND / 7).await;
+    }
+    let synced_at = async |node| {
+        size_when_synced(node).await;
+        Instant::now()
+    };
+    let times = join_all(nodes.iter().map(synced_at)).await;
+    let spread = *times.iter().max().unwrap() - *times.iter().min().unwrap();
+    assert!(spread <= 2 * latency, "{spread:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cold_start_ends_as_soon_if_the_seed_starts_minutes_late() {
     for seed in 0..quick_or_full(3, 10) {
         let cluster = Cluster::new(shifted(seed));

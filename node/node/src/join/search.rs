@@ -160,16 +160,22 @@ impl ClusterSearch {
             Some(Success::Founded) => info!("no running cluster was found, so this node founds it"),
             None => return Some(result),
         }
+        let askers = rules.members_to_notify();
         *locked = None;
         self.has_cluster.send_replace(true);
         self.ended.notify_waiters();
+        drop(locked);
+        let listing = self.listing();
+        for asker in askers {
+            self.send(asker, &listing);
+        }
         None
     }
 
     fn receive(&self, from: NodeId, bytes: &[u8]) {
         let now = Instant::now();
         match Message::decode(bytes) {
-            Some(Message::Question) => self.send(from, &self.reply(now)),
+            Some(Message::Question) => self.send(from, &self.reply(from, now)),
             Some(Message::Looking { wait }) => {
                 self.update(|rules| rules.on_looking(from, wait, now));
             }
@@ -180,11 +186,18 @@ impl ClusterSearch {
         }
     }
 
-    fn reply(&self, now: Instant) -> Message {
-        match &*self.rules.lock() {
-            Some(rules) => Message::Looking { wait: rules.own_wait(now) },
-            None => Message::listing(self.live_members().into_iter().map(|member| member.node)),
+    fn reply(&self, asker: NodeId, now: Instant) -> Message {
+        match &mut *self.rules.lock() {
+            Some(rules) => {
+                rules.on_question(asker);
+                Message::Looking { wait: rules.own_wait(now) }
+            }
+            None => self.listing(),
         }
+    }
+
+    fn listing(&self) -> Message {
+        Message::listing(self.live_members().into_iter().map(|member| member.node))
     }
 
     fn send(&self, to: NodeId, message: &Message) {

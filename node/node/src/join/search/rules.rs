@@ -7,8 +7,15 @@
 //! If all nodes asked each other, a cold start would open a connection between each pair. So a node asks only the
 //! oldest member that replies, which is also the likeliest to have the cluster. That one asks all others, and founds
 //! it. Clocks decide only who does that work.
+//!
+//! A node that gets its cluster notifies the members that have asked it, so they need to repeat their questions only
+//! in case a message is lost.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use rumormill_transport_api::NodeId;
 use tokio::time::Instant;
@@ -30,6 +37,8 @@ pub(super) struct Rules {
     members: Vec<Member>,
     /// What became of the questions to them.
     asked: BTreeMap<NodeId, Asked>,
+    /// The live members that have asked this node, by their age.
+    askers: BTreeSet<(u64, NodeId)>,
     witness: Option<Witness>,
 }
 
@@ -102,6 +111,7 @@ impl Rules {
             has_tried_all: false,
             members: Vec::new(),
             asked: BTreeMap::new(),
+            askers: BTreeSet::new(),
             witness: None,
         }
     }
@@ -112,6 +122,7 @@ impl Rules {
         self.asked.retain(|node, asked| {
             members.binary_search_by_key(&(asked.epoch, *node), Member::age).is_ok()
         });
+        self.askers.retain(|age| members.binary_search_by_key(age, Member::age).is_ok());
         self.members = members;
     }
 
@@ -123,6 +134,19 @@ impl Rules {
         self.has_tried_all = true;
     }
 
+    /// Notes that `node` has asked while this node is still looking.
+    pub(super) fn on_question(&mut self, node: NodeId) {
+        // A node that is not a member yet is noted when it repeats its question.
+        let member = self.members.iter().find(|member| member.node == node);
+        self.askers.extend(member.map(Member::age));
+    }
+
+    /// Returns the live members that have asked, and are not known to have the cluster.
+    pub(super) fn members_to_notify(&self) -> Vec<NodeId> {
+        let witness = self.witness.as_ref().map(|witness| witness.node);
+        self.askers.iter().map(|(_, node)| *node).filter(|node| Some(*node) != witness).collect()
+    }
+
     /// Notes that `node` has the cluster, with these other members.
     pub(super) fn on_cluster(&mut self, node: NodeId, members: Vec<ShortId>, now: Instant) {
         let since = self.witness.as_ref().map_or(now, |witness| witness.since);
@@ -131,13 +155,13 @@ impl Rules {
 
     /// Notes that `node` is looking, too, and that the cluster must not be founded for so long.
     pub(super) fn on_looking(&mut self, node: NodeId, wait: Duration, now: Instant) {
-        let interval = self.interval();
+        let interval = self.interval().max(RETRY_INTERVAL);
         // It has restarted since it had the cluster.
         self.witness.take_if(|witness| witness.node == node);
         if let Some(asked) = self.asked.get_mut(&node) {
             asked.silent_since = None;
             asked.agrees = wait.is_zero();
-            // An older member may get the cluster at any moment, and this node learns that only by asking.
+            // An older member may get the cluster at any moment, and its notification may be lost.
             let is_older = (asked.epoch, node) < self.own;
             asked.next = now + if is_older { interval } else { wait.min(DISCOVERY_WAIT) };
         }
@@ -284,7 +308,7 @@ impl fmt::Display for Obstacle {
 pub(super) const DISCOVERY_WAIT: Duration = Duration::from_secs(4);
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
-/// When a question without a reply is repeated.
+/// When a question is repeated, if it has no reply or an older member is still looking.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest time between two questions, and the silence after which the next member is asked as well.
 const MAX_PAUSE: Duration = Duration::from_secs(1);

@@ -35,6 +35,26 @@ fn a_node_asks_only_the_oldest_member_that_replies_and_leaves_the_founding_to_it
 }
 
 #[test]
+fn a_node_asks_an_older_member_that_is_looking_twice_a_second() {
+    let (mut rules, now) = among(&[1, 8]);
+    assert_eq!(rules.take_due(now).asks, [node(1)]);
+    rules.on_looking(node(1), Duration::ZERO, now);
+    assert_eq!(rules.take_due(now + SECOND * 49 / 100).asks, []);
+    assert_eq!(rules.take_due(now + SECOND / 2).asks, [node(1)]);
+}
+
+#[test]
+fn only_live_members_that_have_asked_and_lack_the_cluster_are_notified() {
+    let (mut rules, now) = among(&[1, 6, 7, 8]);
+    for asker in [1, 6, 7, 9] {
+        rules.on_question(node(asker));
+    }
+    rules.set_members(members(&[1, 7, 8]));
+    rules.on_cluster(node(1), Vec::new(), now);
+    assert_eq!(rules.members_to_notify(), [node(7)]);
+}
+
+#[test]
 fn the_oldest_node_founds_the_cluster_once_each_member_agrees() {
     let (mut rules, now) = among(&[7, 8]);
     assert_eq!(rules.take_due(now).asks, [node(7), node(8)]);
