@@ -156,11 +156,12 @@ impl Rules {
     /// Notes that `node` is looking, too, and that the cluster must not be founded for so long.
     pub(super) fn on_looking(&mut self, node: NodeId, wait: Duration, now: Instant) {
         let interval = self.interval().max(RETRY_INTERVAL);
-        // It has restarted since it had the cluster.
-        self.witness.take_if(|witness| witness.node == node);
+        // It has restarted since it had the cluster, or its notification has overtaken this reply. Only the reply to
+        // another question can tell.
+        let was_witness = self.witness.take_if(|witness| witness.node == node).is_some();
         if let Some(asked) = self.asked.get_mut(&node) {
             asked.silent_since = None;
-            asked.agrees = wait.is_zero();
+            asked.agrees = wait.is_zero() && !was_witness;
             // An older member may get the cluster at any moment, and its notification may be lost.
             let is_older = (asked.epoch, node) < self.own;
             asked.next = now + if is_older { interval } else { wait.min(DISCOVERY_WAIT) };

@@ -103,6 +103,16 @@ fn a_node_has_the_cluster_once_it_knows_the_members_of_its_witness() {
 }
 
 #[test]
+fn a_reply_that_arrives_after_the_notification_lets_no_one_found_the_cluster() {
+    let (mut rules, now) = among(&[7]);
+    assert_eq!(rules.take_due(now).asks, [node(7)]);
+    rules.on_cluster(node(7), vec![short_id(node(1))], now);
+    rules.on_looking(node(7), Duration::ZERO, now);
+    assert_eq!(rules.success(now), None);
+    assert_eq!(rules.take_due(now).asks, [node(7)]);
+}
+
+#[test]
 fn a_witness_that_never_becomes_a_member_proves_nothing() {
     let (mut rules, now) = among(&[1]);
     rules.on_cluster(node(2), Vec::new(), now);
