@@ -30,8 +30,8 @@ use crate::{
 /// The options for the conn to a broker.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConnectArgs {
-    /// The address of the broker. By default, the command tries tcp://127.0.0.1:4322. If that fails, it asks the node
-    /// on this machine for a broker in its cluster
+    /// The address of the broker. By default, the command tries tcp://127.0.0.1:4322. If that fails and a node runs on
+    /// this machine, the command uses a broker that a member of that node's cluster hosts
     #[arg(long, value_name = "ADDR")]
     broker: Option<Addr>,
     /// The admin address of a node: the path of its socket, or tcp://HOST:PORT. The command then connects to a broker

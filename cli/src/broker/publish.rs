@@ -56,7 +56,7 @@ pub(crate) struct Args {
     /// Publish the content of this file as one message; - stands for standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Publish the message N times (by default once). If the messages come from standard input, stop after N lines
+    /// Publish the message N times (by default once). Without MESSAGE and --file, stop after N lines of standard input
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// The limit of messages per second

@@ -28,8 +28,8 @@ Its log goes to standard error.
 
 On SIGTERM or SIGINT the node sends queued messages and leaves the cluster, within leave.deadline; a second signal ends
 it at once. On SIGHUP, and when the configuration or a file that it names has changed, the node reloads its
-configuration. Secrets, tickets, tokens and revocations are applied at once. The other changes are applied together,
-and only if all of them are valid and none needs a restart.
+configuration. If any change is invalid or needs a restart, the node keeps all its current settings. New secrets,
+tickets, tokens and revocations take effect even then.
 
 The exit code is 0 if the node has left its cluster, 1 after a fatal error, and 2 if the configuration is invalid. It
 is also 1 if the node's last broadcasts reached no member, or if the node hosted a broker that still had undelivered
@@ -71,7 +71,7 @@ struct KeyFlags {
     /// Its ticket from `ticket issue`, as a file or as text (node.ticket)
     #[arg(long, value_name = "FILE")]
     ticket: Option<String>,
-    /// The directory in which it keeps its key and what it learns (node.state_dir)
+    /// The directory in which the node stores its key, its ticket and the members that it knows (node.state_dir)
     #[arg(long, value_name = "DIR")]
     state_dir: Option<String>,
     /// Admit nodes that have the secret in this file, from `secret` (admission.secret_file) [default: the

@@ -18,9 +18,9 @@ unless they use WebSocket or WebTransport. To admit all clients to topics withou
 
 On SIGTERM or SIGINT the broker accepts no new messages and delivers the queued ones, within server.stop_deadline; it
 prints what could not be delivered. A second signal ends it at once. The broker reloads its configuration on SIGHUP,
-and whenever the file changes. Credentials and access lists are applied at once. The other changes are applied
-together, and only if all of them are valid and none needs a restart. On SIGUSR2 it gives NATS clients 10 s to leave
-(lame duck mode), and then stops. SIGUSR1 has no effect.
+and whenever the file changes. If any change is invalid or needs a restart, the broker keeps all its current settings.
+New credentials and access lists take effect even then. On SIGUSR2 it gives NATS clients 10 s to leave (lame duck
+mode), and then stops. SIGUSR1 has no effect.
 
 Exit codes: 0 if all messages were delivered, 1 if some were not or the broker has failed, 2 if its configuration is
 invalid.
