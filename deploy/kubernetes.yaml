@@ -140,7 +140,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: rumormill, app.kubernetes.io/instance: "rumormill" }
       containers:
         - name: node
-          image: registry.example/rumormill:0.14.0
+          image: registry.example/rumormill:0.15.0
           args:
             - node
             - --config=/etc/rumormill/node.toml

@@ -81,7 +81,7 @@ tests! {
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
 /// The version of the released program.
-const RELEASE: &str = "0.13";
+const RELEASE: &str = "0.14";
 /// The deadline of everything that is waited for.
 const DEADLINE: Duration = Duration::from_secs(60);
 const TCP: &str = "tcp://127.0.0.1:0";
