@@ -4,7 +4,6 @@
 //! besides, because members pass them on.
 
 pub(crate) mod lists;
-pub(crate) mod wanted;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rumormill_primitives::cursor::{array, slice};
@@ -16,10 +15,7 @@ use crate::{
         forget::{FORGOTTEN_UPDATE, Forgotten},
         ranges::RangeSums,
     },
-    message::{
-        lists::{DigestEntry, Watermark, put_all, read_all},
-        wanted::WantedNumbers,
-    },
+    message::lists::{DigestEntry, Watermark, put_all, read_all},
     output::Via,
     signed::{
         accusation::{Accusation, RawAccusation},
@@ -76,8 +72,6 @@ pub(crate) enum Body {
     RumorDigest(Vec<DigestEntry>),
     /// Tells which rumors the sender has, in reply to a digest.
     RumorDigestReply(Vec<DigestEntry>),
-    /// Asks for these rumors, as far as the receiver has them.
-    RumorRequest(Vec<WantedNumbers>),
     /// Asks for the watermarks of all origins.
     WatermarksRequest,
     /// Carries watermarks, and the number of pages that follow.
@@ -197,7 +191,6 @@ pub(crate) fn encode_body(body: &Body) -> BytesMut {
 /// Kinds of messages about rumors.
 const RUMOR_DIGEST: u8 = 13;
 const RUMOR_DIGEST_REPLY: u8 = 14;
-const RUMOR_REQUEST: u8 = 15;
 const WATERMARKS_REQUEST: u8 = 17;
 const WATERMARKS: u8 = 18;
 const FORGET: u8 = 19;
@@ -211,10 +204,6 @@ fn put_rumor_body(buf: &mut BytesMut, body: &Body) {
         Body::RumorDigestReply(entries) => {
             buf.put_u8(RUMOR_DIGEST_REPLY);
             put_all(buf, entries);
-        }
-        Body::RumorRequest(wanted) => {
-            buf.put_u8(RUMOR_REQUEST);
-            put_all(buf, wanted);
         }
         Body::WatermarksRequest => buf.put_u8(WATERMARKS_REQUEST),
         Body::Watermarks { watermarks, pages_left } => {
@@ -297,7 +286,6 @@ impl Body {
             12 => Self::Metadata { about: NodeId(array(rest)?), bytes: read_metadata(rest)? },
             RUMOR_DIGEST => Self::RumorDigest(read_all(rest)?),
             RUMOR_DIGEST_REPLY => Self::RumorDigestReply(read_all(rest)?),
-            RUMOR_REQUEST => Self::RumorRequest(read_all(rest)?),
             WATERMARKS_REQUEST => Self::WatermarksRequest,
             WATERMARKS => {
                 let pages_left = rest.try_get_u16()?;
@@ -409,7 +397,6 @@ mod tests {
         let (by, epoch, highest) = ([1; 8], 2, 4);
         check(Body::RumorDigest(vec![DigestEntry { by, epoch, prefix: 3, highest }]));
         check(Body::RumorDigestReply(vec![DigestEntry { by, epoch, prefix: 3, highest }; 64]));
-        check(Body::RumorRequest(vec![WantedNumbers { by, epoch, first: 5, map: 6 }; 2]));
         check(Body::WatermarksRequest);
         check(Body::Forget);
         check(Body::Watermarks {
@@ -420,7 +407,7 @@ mod tests {
 
     #[test]
     fn lists_that_are_too_long_are_refused() {
-        for (kind, max) in [(RUMOR_DIGEST, 64), (RUMOR_DIGEST_REPLY, 64), (RUMOR_REQUEST, 64)] {
+        for (kind, max) in [(RUMOR_DIGEST, 64), (RUMOR_DIGEST_REPLY, 64)] {
             let mut whole = vec![FORMAT, kind, 0, max + 1];
             whole.resize(4 + 32 * 65, 0);
             assert_eq!(Message::read(&whole), Err(Malformed::Long), "{kind}");

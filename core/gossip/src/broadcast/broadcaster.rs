@@ -189,7 +189,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 let cost = DIGEST_COST / DigestEntry::MAX_COUNT * entries.len();
                 self.compare_rumor_digest(now, from, &entries, cost);
             }
-            Body::RumorRequest(wants) => self.serve_rumors(now, from, &wants),
             Body::WatermarksRequest => self.send_watermarks(now, from),
             Body::Watermarks { watermarks, pages_left } => {
                 self.handle_watermarks(now, from, watermarks, pages_left)

@@ -1,8 +1,7 @@
 //! The room for a node's features in its record.
 //!
-//! Each record has them, since members choose their quota and their alerts by them, and version 0.13 asks only a
-//! member with features for the watermarks of topics. Their entry takes one of the eight places for addresses. If
-//! there are eight, the last one moves to the end of that entry.
+//! Each record has them, since members choose their quota and their alerts by them. Their entry takes one of the eight
+//! places for addresses. If there are eight, the last one moves to the end of that entry.
 
 use bytes::{BufMut, Bytes};
 use rumormill_endpoint::Features;

@@ -22,10 +22,7 @@ use crate::{
             wire::{TreeMessage, WantedRange},
         },
     },
-    message::{
-        lists::{DigestEntry, ListItem},
-        wanted::WantedNumbers,
-    },
+    message::lists::{DigestEntry, ListItem},
     output::Via,
     signed::{
         accusation::short_id,
@@ -261,17 +258,6 @@ impl<S: Signer + ?Sized> Broadcasting<'_, S> {
                 .is_none()
             && self.members.table.is_alive(origin)
             && self.standing(origin).is_some_and(|standing| standing.epoch == epoch)
-    }
-
-    /// Sends the batches that have the requested rumors.
-    pub(super) fn serve_rumors(&mut self, now: Time, peer: NodeId, wanted: &[WantedNumbers]) {
-        let range = |wanted: &WantedNumbers| {
-            let (from, to) = wanted.range()?;
-            let WantedNumbers { by, epoch, .. } = *wanted;
-            Some(WantedRange { sequence: Sequence::Rumors, by, epoch, from, to })
-        };
-        let ranges: Vec<WantedRange> = wanted.iter().filter_map(range).collect();
-        self.serve_batches(now, peer, &ranges);
     }
 
     /// Sends the requested batches that are not under way, as far as the limit for this peer allows. Short

@@ -6,11 +6,10 @@ use rumormill_testkit::quick_or_full;
 use super::network::{GOSSIP, RUMOR_DIGEST};
 use super::*;
 use crate::{
-    message::{
-        lists::{DigestEntry, Watermark},
-        wanted::WantedNumbers,
-    },
+    broadcast::tree::wire::WantedRange,
+    message::lists::{DigestEntry, Watermark},
     signed::{
+        batch::Sequence,
         record::tests::header,
         rumor::{BroadcastError, MAX_RUMOR, tests::sign},
     },
@@ -331,8 +330,10 @@ fn false_messages_of_a_member_suppress_no_rumor() {
             (0..64).map(|of| entry(of % 8, if of < 32 { u64::MAX } else { high })).collect();
         world.receive(1, 3, &Body::RumorDigest(entries), &[]);
         world.receive(1, 3, &Body::RumorDigestReply(vec![entry(0, high); 64]), &[]);
-        let wanted = WantedNumbers { by: [0; 8], epoch: 1, first: 0, map: u64::MAX };
-        world.receive(1, 3, &Body::RumorRequest(vec![wanted; 64]), &[]);
+        let wanted =
+            WantedRange { sequence: Sequence::Rumors, by: [0; 8], epoch: 1, from: 1, to: 64 };
+        let bytes = TreeMessage::<Bytes>::Request(vec![wanted; 32]).encode();
+        world.handle(1, Input::Received { from: node(3), bytes });
         let mut forged = rumor(0, 1, 900, b"forged").whole.to_vec();
         forged[40] ^= 1;
         world.receive_batches(1, 3, &[old.whole.clone(), forged.into()]);
@@ -395,17 +396,6 @@ fn an_idle_cluster_sends_no_messages_about_rumors() {
         .map(|swim| swim.broadcaster.next_due(&swim.config, true));
     assert_eq!(rest, [None, None]);
     (1..5).for_each(|at| assert_eq!(world.received(at, 0), [1, 2, 3], "{at}"));
-}
-
-#[test]
-fn a_request_for_single_rumors_gets_their_batches() {
-    let mut local = TestNode::new(2, probes());
-    let batches = [1, 2, 3].map(|number| rumor(1, 1, number, b"kept").whole);
-    local.receive_batches(1, &batches);
-    let wanted = WantedNumbers { by: [1; 8], epoch: 1, first: 1, map: 0b110 };
-    local.receive(2, &Body::RumorRequest(vec![wanted]), &[]);
-    let bytes = TreeMessage::Batches(batches[1..].to_vec()).encode();
-    assert!(local.outputs().contains(&Output::Send { to: node(2), via: Via::Stream, bytes }));
 }
 
 #[test]
