@@ -330,9 +330,6 @@ fn mark_compressed(encoded: &[u8]) -> Vec<u8> {
 }
 
 fn take_name(bytes: &mut Bytes) -> Option<Bytes> {
-    if bytes.starts_with(CODEC_MARK) {
-        bytes.advance(CODEC_MARK.len());
-    }
     let len = usize::from(bytes.try_get_u8().ok()?);
     (len <= MAX_NAME.min(bytes.len())).then(|| bytes.split_to(len))
 }
@@ -342,8 +339,6 @@ pub(crate) const DATA_HEAD: usize = 18;
 const REQUEST_HEAD: usize = 14;
 /// It is before the name of a compressed request, and reads as an empty name and an impossible length of metadata.
 const COMPRESSED_MARK: &[u8] = &[0, 0xff, 0xff];
-/// Version 0.13 puts it before the name of a request with the default codec. It is skipped.
-const CODEC_MARK: &[u8] = &[0, 0xff, 0xfe];
 
 const CANCEL: u8 = 0;
 const DATA: u8 = 1;
@@ -409,24 +404,6 @@ mod tests {
             let hex: String = vector.iter().map(|byte| format!("{byte:02x}")).collect();
             assert!(page.contains(&hex), "{hex}");
             assert_eq!(recode(&vector)[decoder].as_ref(), Some(&vector));
-        }
-    }
-
-    #[test]
-    fn the_mark_of_the_default_codec_is_skipped() {
-        let mut plain = Request::head(RequestKind::Open, b"kv/1", 0);
-        plain.put_u64(9);
-        Request::stamp(&mut plain, 7, Duration::from_secs(2));
-        let (numbers, rest) = plain.split_at(REQUEST_HEAD - 1);
-        let marked = [numbers, CODEC_MARK, rest].concat();
-        let hex: String = marked.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert!(include_str!("../../../docs/reference/wire.md").contains(&hex), "{hex}");
-        let mut tenant = Metadata::new();
-        tenant.insert("tenant", "acme").unwrap();
-        for metadata in [Metadata::new(), tenant] {
-            let decode =
-                |encoded| Request::decode(Request::with_metadata(encoded, &metadata).into());
-            assert_eq!(decode(&marked).unwrap(), decode(&plain).unwrap());
         }
     }
 

@@ -1,4 +1,4 @@
-//! A released node serves requests with the default codec, although they lack the mark that it puts before their names.
+//! A released node serves requests with the default codec.
 
 use std::time::Duration;
 
