@@ -183,9 +183,8 @@ fn print_event(event: &ClientEvent) {
         ClientEvent::Failed { .. } | ClientEvent::Refused { messages: 0, .. } => (),
         ClientEvent::Refused { why, topic, messages, text } => {
             let topic = topic.as_ref().map_or_else(String::new, |topic| format!("{topic}: "));
-            // Mostly the text repeats the reason. Brokers of 0.13 have other words for a lack of access.
-            let is_repeated = **text == why.to_string() || *why == RefusedWhy::NotAllowed;
-            let text = if text.is_empty() || is_repeated {
+            // Mostly the text repeats the reason.
+            let text = if text.is_empty() || **text == why.to_string() {
                 String::new()
             } else {
                 format!(" ({})", text.escape_debug())
