@@ -1,10 +1,10 @@
-// Finds what an event has changed. No event has the former name or addresses, and none of 0.13 the former tags.
+// Finds what an event has changed. No event has the former name or addresses.
 
 import { plain } from "./format.js";
 
 /** @import { Member, NodeEvent } from "./model.js" */
 
-/** @typedef {Pick<NodeEvent, "name" | "addresses" | "tags" | "readiness"> & { isNew?: boolean }} Profile what is known of a member */
+/** @typedef {Pick<NodeEvent, "name" | "addresses">} Profile what is known of a member */
 
 /** The members as they were at each event of one stream. */
 export class Profiles {
@@ -28,20 +28,13 @@ export class Profiles {
    * @param {NodeEvent} event
    * @returns {Profile}
    */
-  record({ event, at_ms: at, node, name, addresses, tags, readiness, former_tags: formerTags, former_readiness: formerReadiness }) {
+  record({ at_ms: at, node, name, addresses }) {
     if (node === undefined) return {};
     // The head has the members as they are after the history, so it says nothing of the time before.
     const member = at < this.#start ? undefined : this.#atStart.get(node);
-    const listed = member && { name: member.name, addresses: member.addresses, tags: member.tags ?? {}, readiness: member.readiness ?? "ready" };
-    const before = { ...listed, ...this.#known.get(node) };
-    if (formerTags !== undefined) Object.assign(before, { tags: formerTags, readiness: formerReadiness, isNew: false });
-    const after = { ...before };
-    if (event === "state") Object.assign(after, { tags: tags ?? {}, readiness: readiness ?? "ready", isNew: false });
-    // A node counts a new member as ready and without tags, and reports all else.
-    if (event === "joined") Object.assign(after, { tags: {}, readiness: "ready", isNew: true });
-    if (addresses) Object.assign(after, { name, addresses });
+    const before = this.#known.get(node) ?? (member ? { name: member.name, addresses: member.addresses } : {});
     this.#known.delete(node);
-    this.#known.set(node, after);
+    this.#known.set(node, addresses ? { name: name ?? null, addresses } : before);
     if (this.#known.size > MAX_MEMBERS) this.#known.delete(this.#known.keys().next().value ?? "");
     return before;
   }

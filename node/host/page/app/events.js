@@ -130,11 +130,11 @@ export function describe(event, nameOf) {
  * @returns {{ what: string, details: string }}
  */
 function describeState(name, event) {
-  const { before, readiness = "ready" } = event;
+  const { readiness = "ready", former_readiness: formerReadiness = "ready", former_tags: formerTags } = event;
   const tags = plain(tagsOf(event).join(", "));
-  const changes = before.tags === undefined || before.isNew ? [] : tagChanges(before.tags, event.tags ?? {});
+  const changes = formerTags === undefined ? [] : tagChanges(formerTags, event.tags ?? {});
   const is = `${name} is ${plain(readiness)}`;
-  if (readiness !== (before.readiness ?? "ready")) {
+  if (readiness !== formerReadiness) {
     return changes.length === 0 ? { what: is, details: tags } : { what: `${is}, and has changed its tags`, details: changes.join(", ") };
   }
   if (changes.length > 0) return { what: `${name} has changed its tags`, details: changes.join(", ") };

@@ -106,7 +106,7 @@ import { compareNames, plain } from "./format.js";
  * @property {number} dead_lettered
  * @property {number} given_up
  * @property {boolean} blocked
- * @property {{ messages: number, bytes: number }} [parked_jobs] missing before version 0.13
+ * @property {{ messages: number, bytes: number }} parked_jobs
  */
 
 /**
@@ -139,7 +139,7 @@ import { compareNames, plain } from "./format.js";
  * @property {{ text: string | null, base64: string | null }} [payload]
  * @property {string} [readiness]
  * @property {Record<string, string>} [tags]
- * @property {Record<string, string>} [former_tags] missing before version 0.14
+ * @property {Record<string, string>} [former_tags] missing for a member that is new or has returned
  * @property {string} [former_readiness]
  * @property {Member[]} [members]
  */

@@ -117,7 +117,7 @@ function topicRow(it, rates) {
   const dropped = sum(it.dropped);
   const refused = sum(it.refused);
   const dead = it.dead_lettered + it.given_up;
-  const parked = it.parked_jobs?.messages ?? 0;
+  const parked = it.parked_jobs.messages;
   const trouble = (/** @type {number} */ value) => `number ${value === 0 ? "quiet" : "warn"}`;
   return {
     key: it.topic,

@@ -6,7 +6,7 @@ import { SKIP } from "./browser.js";
 import { pageOf } from "./fixture.js";
 import { Mock, member } from "./mock.js";
 
-test("a change is compared with the event before it, and with the members only after the history", { skip: SKIP }, async (t) => {
+test("an event says what has changed in the tags, the readiness, the name and the addresses", { skip: SKIP }, async (t) => {
   const mock = new Mock();
   const about = (/** @type {number} */ index) => ({ event: "state", node: member(index).node, name: member(index).name, readiness: "ready" });
   mock.members = [member(0, { tags: { role: "web" } }), member(1, { tags: { zone: "b" } }), member(2, { tags: { gpu: "", role: "db" } })];
@@ -14,11 +14,11 @@ test("a change is compared with the event before it, and with the members only a
     { ...about(0), at_ms: 1, tags: { role: "web" } },
     { ...about(1), at_ms: 2, event: "joined" },
     { ...about(1), at_ms: 3, tags: { zone: "a" } },
-    { ...about(1), at_ms: 3, tags: { zone: "b" } },
+    { ...about(1), at_ms: 3, tags: { zone: "b" }, former_tags: { zone: "a" }, former_readiness: "ready" },
   ];
   const page = await pageOf(t, mock);
   await mock.connected();
-  mock.send({ ...about(2), tags: { role: "db" }, readiness: "draining" });
+  mock.send({ ...about(2), tags: { role: "db" }, readiness: "draining", former_tags: { gpu: "", role: "db" }, former_readiness: "ready" });
   mock.send({ ...about(2), event: "updated", name: "renamed", addresses: ["tcp://10.0.1.2:7946"] });
   const rows = page.locator("#events tr");
   await rows.nth(5).waitFor();

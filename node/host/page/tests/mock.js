@@ -50,6 +50,7 @@ export function topic(name, passed, more = {}) {
     routing: "fanout",
     subscribers: 3,
     published: traffic(passed),
+    parked_jobs: traffic(0),
     delivered: traffic(3 * passed),
     queued: traffic(0),
     deepest: traffic(0),
