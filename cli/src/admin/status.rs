@@ -93,7 +93,9 @@ impl Page {
             let peers = self.counted(status.classical_peers, "peer");
             self.push(
                 "classical",
-                &format!("{peers} without the post-quantum key exchange; upgrade to 0.14, or remove endpoint.signing"),
+                &format!(
+                    "{peers} without the post-quantum key exchange; remove endpoint.signing there"
+                ),
             );
         }
         self.push_fallbacks(status);

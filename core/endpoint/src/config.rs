@@ -36,8 +36,7 @@ pub struct Config {
     /// transports that neither encrypt nor stay on this machine. With [`Signing::Always`], such
     /// transports are not used at all.
     pub confidential: bool,
-    /// Whether to refuse peers without the post-quantum key exchange: those of older versions, and those with
-    /// [`Signing::Always`].
+    /// Whether to refuse peers without the post-quantum key exchange, such as those with [`Signing::Always`].
     pub require_post_quantum: bool,
     /// Whether only conns with mutual TLS reach the handshake. A node gives its transports the certificates.
     #[doc(hidden)]

@@ -103,7 +103,7 @@ rumormill_primitives::readable_debug!(Error);
 pub enum NoPeer {
     /// The node has no post-quantum key exchange, and this endpoint requires one.
     #[error(
-        "it has no post-quantum key exchange, which endpoint.require_post_quantum demands; upgrade it to 0.14, and remove its endpoint.signing"
+        "it has no post-quantum key exchange, which endpoint.require_post_quantum demands; remove its endpoint.signing"
     )]
     Classical,
     /// The peer was removed during the handshake.
@@ -126,8 +126,8 @@ pub enum NoPeer {
     /// The other side does not speak the protocol of nodes.
     #[error("it does not speak the protocol of a node over this transport")]
     OtherProtocol,
-    /// The node lacks a feature that each version since 0.13 has.
-    #[error("it runs rumormill 0.12 or older; upgrade it to 0.13 first")]
+    /// The node lacks a feature that each version since 0.14 has.
+    #[error("it runs rumormill 0.13 or older; upgrade it to 0.14 first")]
     Outdated,
     /// The address leads to this node itself.
     #[error("it is this very node")]

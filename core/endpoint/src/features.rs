@@ -40,13 +40,11 @@ impl Features {
     /// The node has conns only with peers that have shown a certificate, so it relays for no others. This is a
     /// setting, so it is not among [`SUPPORTED`](Self::SUPPORTED).
     pub const REQUIRES_MUTUAL_TLS: Self = Self(1 << 36);
-    /// The features of version 0.13, which end with bit 33. A handshake refuses a peer that lacks one of them.
-    ///
-    /// Each offer of that version has them, whatever its options are. A record may have fewer.
-    pub const REQUIRED: Self = Self(0x3_feef_efff);
+    /// The features that each offer of version 0.14 has, whatever its options are. A handshake refuses a peer that
+    /// lacks one of them. A record may have fewer.
+    pub const REQUIRED: Self = Self(0x7_feef_efff);
     /// All features of this version.
-    pub const SUPPORTED: Self =
-        Self::REQUIRED.union(Self::CLUSTER_SEARCH).union(Self::POST_QUANTUM);
+    pub const SUPPORTED: Self = Self::REQUIRED.union(Self::POST_QUANTUM);
     const KNOWN: Self = Self::SUPPORTED
         .union(Self::IS_CLIENT)
         .union(Self::IS_DEGRADED)

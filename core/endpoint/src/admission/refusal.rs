@@ -31,7 +31,7 @@ pub enum RefusalReason {
     NoRoom,
     /// The node is of another cluster.
     OtherCluster,
-    /// The node lacks a feature that each version since 0.13 has.
+    /// The node lacks a feature that each version since 0.14 has.
     Outdated,
     /// Another process uses the key of the node that refuses.
     SameKey,
@@ -76,7 +76,7 @@ impl RefusalReason {
     /// What the operator of the refused node can do.
     pub(super) fn remedy(self) -> &'static str {
         match self {
-            Self::Classical => "upgrade it to 0.14, and remove its endpoint.signing",
+            Self::Classical => "remove its endpoint.signing",
             Self::Denied(Denied::Expired) => "have a new one issued",
             Self::Denied(Denied::Foreign | Denied::Malformed | Denied::NoTicket) => {
                 "give it the cluster's secret, or a ticket of the cluster's issuer"
@@ -85,7 +85,7 @@ impl RefusalReason {
             Self::Denied(Denied::Revoked) => "have a new one issued if it is to come back",
             Self::NoRoom => "raise max_peers there",
             Self::OtherCluster => "check the names of both clusters",
-            Self::Outdated => "upgrade it to 0.13 first",
+            Self::Outdated => "upgrade it to 0.14 first",
             Self::SameKey => "give each node a key of its own",
             Self::SameNode => "use the address of another node",
             Self::Unencrypted => "remove its endpoint.signing, or use tls or quic",
@@ -116,7 +116,7 @@ impl fmt::Display for RefusalReason {
             Self::Denied(why) => why.fmt(f),
             Self::NoRoom => f.write_str("there is no room for another peer"),
             Self::OtherCluster => f.write_str("it is of another cluster"),
-            Self::Outdated => f.write_str("it runs rumormill 0.12 or older"),
+            Self::Outdated => f.write_str("it runs rumormill 0.13 or older"),
             Self::SameKey => f.write_str("another process has its key"),
             Self::SameNode => f.write_str("it is this very node"),
             Self::Unencrypted => f.write_str("it does not encrypt its messages"),

@@ -76,7 +76,7 @@ impl RefusalLog {
             _ => self.admit(Kind::Refused(node, why.number()), now),
         };
         let details = match (why, clocks) {
-            // That node cannot read the reason, so its own log has no remedy.
+            // An outdated node logs the remedy of its own version, and another implementation may log none.
             (RefusalReason::Classical | RefusalReason::Outdated, _) => {
                 format!("; {}", why.remedy())
             }

@@ -25,8 +25,8 @@ impl Endpoint {
         self.inner.role.get_or_init(|| Features::IS_CLIENT);
     }
 
-    /// Has the endpoint offer and use only the features in `mask`, so that tests can speak as the last release
-    /// with [`Features::REQUIRED`]. It changes what is negotiated, and brings back no other behaviour of that version.
+    /// Has the endpoint offer and use only the features in `mask`, so that tests can speak as a peer that has fewer.
+    /// It changes what is negotiated, and brings back no other behaviour of an earlier version.
     ///
     /// # Panics
     /// If the endpoint has a mask already, or has used its features in a handshake.

@@ -1,4 +1,4 @@
-//! Tests of what peers offer: the features of the last release, fewer, or limits that others exceed.
+//! Tests of what peers offer: the required features, fewer, or limits that others exceed.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -26,11 +26,11 @@ use crate::hostile::{
 };
 
 const LEN: usize = 1_000_000;
-const ADVICE: &str = "it runs rumormill 0.12 or older; upgrade it to 0.13 first";
+const ADVICE: &str = "it runs rumormill 0.13 or older; upgrade it to 0.14 first";
 
-/// Returns the features of version 0.12.
+/// Returns the features of version 0.13.
 fn outdated() -> Features {
-    Features::from_bytes(&0x2eef_efff_u32.to_le_bytes())
+    Features::from_bytes(&0x3_feef_efff_u64.to_le_bytes())
 }
 
 /// Starts an endpoint behind a link of 400 kbit/s, which a message of [`LEN`] takes 20 s to cross.
@@ -78,7 +78,7 @@ const HANDSHAKES: [(&str, Signing); 4] = [
 ];
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_the_last_release_dials_and_is_dialled() {
+async fn a_node_with_only_the_required_features_dials_and_is_dialled() {
     let [old, new] = [Features::REQUIRED, Features::SUPPORTED];
     for (at, signing) in HANDSHAKES {
         for features in [[old, new], [new, old]] {

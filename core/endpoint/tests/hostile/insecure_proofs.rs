@@ -21,7 +21,7 @@ enum Kind {
     Default,
     /// The plug-in claims to encrypt, with a classical key exchange.
     Secure,
-    /// The same, and the endpoint speaks as the last release.
+    /// The same, and the endpoint has only the required features.
     SecureAndOld,
     /// The plug-in claims to encrypt, with a post-quantum key exchange.
     PostQuantum,

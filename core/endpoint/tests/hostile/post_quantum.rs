@@ -148,7 +148,7 @@ async fn a_setting_refuses_peers_without_it_in_both_directions() {
             let error = dialer.connect(&addr(at)).await.unwrap_err().to_string();
             assert!(error.contains("require_post_quantum"), "{at} {signing:?}: {error}");
             until(|| !strict.recent_refusals().is_empty(), || strict.snapshot()).await;
-            assert_eq!(warnings.find(&["refused a node", "upgrade it to 0.14"]).len(), 1);
+            assert_eq!(warnings.find(&["refused a node", "remove its endpoint.signing"]).len(), 1);
             assert!(strict.peers().is_empty());
             if !is_dialer {
                 start(&registry, 3, config()).connect(&addr(at)).await.expect("it is hybrid");

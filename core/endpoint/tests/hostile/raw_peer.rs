@@ -30,7 +30,7 @@ pub(crate) struct RawConn {
     pub(crate) key: SecretKey,
     pub(crate) us: NodeSession,
     pub(crate) cluster: Cluster,
-    /// At first that of the last release.
+    /// At first it has the required features.
     pub(crate) offer: Option<Offer>,
     pub(crate) max_frame: u32,
 }

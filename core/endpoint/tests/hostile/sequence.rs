@@ -44,10 +44,10 @@ async fn swapped_dropped_and_repeated_frames_end_the_conn_and_are_sent_again() {
     }
 }
 
-/// The attacker has each side take the other for a node without a feature of this version.
+/// The attacker has each side take the other for a node with a feature of a later version.
 #[tokio::test(start_paused = true)]
-async fn an_attacker_cannot_remove_a_feature_from_a_handshake() {
-    let attacks: [fn(Bytes) -> Bytes; 2] = [clear_a_feature::<7>, clear_a_feature::<8>];
+async fn an_attacker_cannot_change_the_features_in_a_handshake() {
+    let attacks: [fn(Bytes) -> Bytes; 2] = [add_a_feature::<7>, add_a_feature::<8>];
     for attack in attacks {
         let victim = Victim::at(&[STREAM]).await;
         intercept(&victim.registry, STREAM, move |_, message| attack(message)).await;
@@ -58,14 +58,14 @@ async fn an_attacker_cannot_remove_a_feature_from_a_handshake() {
     }
 }
 
-/// Clears the bit 34, which is not required, in the offer of the KeyAnswer (7) or of the Confirm (8).
-fn clear_a_feature<const KIND: u8>(message: Bytes) -> Bytes {
+/// Sets the bit 39, which this version does not know, in the offer of the KeyAnswer (7) or of the Confirm (8).
+fn add_a_feature<const KIND: u8>(message: Bytes) -> Bytes {
     let mut altered = message.to_vec();
     if message[1] == KIND {
         let offer = if KIND == 7 { 72 + 41 } else { 4 + 32 };
         let byte = &mut altered[offer + 5 + 4];
         assert_eq!(*byte & 0x07, 0x07, "these are the features");
-        *byte &= !0x04;
+        *byte |= 0x80;
     }
     altered.into()
 }

@@ -9,7 +9,7 @@ MARK = b"rmk1"
 ASKS_FOR_OFFER = b"offr"
 NO_CHANNEL = bytes(8)
 MAX_TICKET = 512
-REQUIRED_FEATURES = 0x3FEEFEFFF
+REQUIRED_FEATURES = 0x7FEEFEFFF
 
 
 class RefusedError(Exception):

@@ -112,7 +112,7 @@ fn outcome(attempt: &Handshake) -> (NamedGroup, HandshakeKind) {
     (group.name(), attempt.client.handshake_kind().expect("the handshake is done"))
 }
 
-/// Returns a server with the certificate of `listener`, and the key exchanges of 0.13.
+/// Returns a server with the certificate of `listener`, and only classical key exchanges.
 fn classical_server(listener: &ServerConfig) -> Arc<ServerConfig> {
     let mut provider = CryptoProvider::clone(&listener_provider());
     provider.kx_groups.retain(|group| group.name() != X25519MLKEM768);

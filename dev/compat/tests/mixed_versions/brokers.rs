@@ -123,8 +123,7 @@ fn start_node(program: &Path, arguments: &[&str]) -> Outcome<(Process, String)> 
 
 /// Workers of both versions take turns at a backlog, and do each job once.
 fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
-    // A released broker gives up the jobs that it has sent five times.
-    let workers = if matches!(broker, Version::Current) { 12 } else { 4 };
+    let workers = 12;
     let jobs = (workers * 3).to_string();
     let publish = ["pub", "jobs", "job", "--count", &jobs, "--broker", addr, "--ack"];
     Process::start(programs.path(broker), &publish)?.finish()?;
@@ -140,7 +139,7 @@ fn check_backlog(programs: &Programs, broker: Version, addr: &str) -> Outcome {
     Ok(())
 }
 
-/// A worker that reports progress keeps its conn, even if the broker does not know that frame.
+/// A worker that reports progress keeps its conn.
 async fn check_progress(addr: &str) -> Outcome {
     let client = broker::connect(addr).await?;
     let mut jobs = client.subscribe_to("jobs").ack_policy(broker::AckPolicy::Auto).await?;

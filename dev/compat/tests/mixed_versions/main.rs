@@ -51,7 +51,7 @@ tests! {
     both_versions_form_one_cluster_over_udp: clusters::check("udp");
     both_versions_form_one_cluster_over_unix: clusters::check("unix");
     both_versions_form_one_cluster_over_ws: clusters::check("ws");
-    released_nodes_are_counted_as_classical_and_can_be_refused: key_exchange::check();
+    the_key_exchange_with_a_released_node_is_post_quantum: key_exchange::check();
     long_messages_cross_a_cluster_in_which_a_node_is_rolled_back: long_messages::check(TCP);
     long_messages_cross_such_a_cluster_in_datagrams: long_messages::check(UDP);
     requests_of_all_sizes_go_on_when_a_node_is_rolled_back_under_load: datagrams::check();

@@ -187,7 +187,7 @@ pub(super) const ENDPOINT: &[Key<Draft>] = keys! {
     "endpoint.confidential", Restart Boolean, |c| c.endpoint.confidential,
         "Whether to refuse peers whose messages others could read: those that can only sign, over transports that neither encrypt nor stay on this machine.";
     "endpoint.require_post_quantum", Restart Boolean, |c| c.endpoint.require_post_quantum,
-        "Whether to refuse peers without the post-quantum key exchange: those of older versions, and those that only sign.";
+        "Whether to refuse peers without the post-quantum key exchange, such as those that only sign.";
     "endpoint.max_message", Restart size(64 << 10, GIB), |c| c.endpoint.max_message,
         "The length of the longest message that is sent or received. Raising it needs no other key.";
     "endpoint.max_peers", Restart COUNT, |c| c.endpoint.max_peers => |_| Endpoint::defaults().max_peers,

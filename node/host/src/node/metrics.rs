@@ -70,7 +70,7 @@ pub(super) fn node_page(node: &Node) -> String {
 }
 
 const KEY_EXCHANGE: &[Family<Endpoint>] = families! { |endpoint|
-    /// Live members and connected peers that lack the post-quantum key exchange, as those of older versions do.
+    /// Live members and connected peers that lack the post-quantum key exchange, such as those that only sign.
     Gauge "rumormill_classical_peers" => endpoint.classical_peers();
 };
 
