@@ -29,6 +29,7 @@ mod incidents;
 mod joining;
 mod keepalive;
 mod key_watches;
+mod known_restarts;
 mod leave;
 mod leave_hooks;
 mod local_faults;

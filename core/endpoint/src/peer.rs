@@ -599,12 +599,12 @@ impl Peer {
         state.conns.links().filter(|link| link.is_at(local_ips)).for_each(|link| link.abort());
     }
 
-    /// Aborts the conns on which no frame waits for an ack. They take no further message.
-    pub(crate) fn abort_settled_conns(&self) {
-        let links: Vec<_> = self.lock().conns.links().cloned().collect();
-        for link in links.iter().filter(|link| link.lock().sent_frames.is_settled()) {
-            link.abort();
-            self.withdraw(link);
+    /// Takes all conns out of use, so that further messages wait for a new handshake.
+    pub(crate) fn retire_conns(&self) {
+        for link in self.links() {
+            self.withdraw(&link);
+            // A stateless reset may still show that the frames in flight were not opened, and can be sent again.
+            if link.lock().sent_frames.is_settled() { link.abort() } else { link.mark_replaced() }
         }
     }
 

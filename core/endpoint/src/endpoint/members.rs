@@ -60,18 +60,19 @@ impl Endpoint {
             // Otherwise every node would dial every member of a healed partition, only to find that it can.
             peer.with_routes(|routes| routes.forget_problems());
         }
-        let ended = before.map(|before| before.session).filter(|before| *before != session);
-        let has_restarted = ended.is_some();
-        let has_other_session = peer.live_session().is_some_and(|live| live != session);
+        let has_restarted = before.is_some_and(|before| before.session != session);
+        let has_other_session = |peer: &Peer| peer.live_session().is_some_and(|it| it != session);
+        let needs_handshake = has_restarted && has_other_session(&peer);
+        if has_restarted && presence == Presence::Live {
+            // Datagrams have no close. A message that went to the ended session would be lost, and a request
+            // would fail as if it had run.
+            for old in self.inner.peers_of(node).iter().filter(|it| has_other_session(it)) {
+                tracing::debug!(id = ?old.id, "a member has restarted, so its conns are closed");
+                old.retire_conns();
+            }
+        }
         match presence {
-            // Datagrams have no close, so the next request would go to the session that has ended.
-            Presence::Live if has_restarted && has_other_session => {
-                // A request that went there during the dial would fail as if it had run. A conn with frames in
-                // flight stays, since the answer to those shows that they can be sent again.
-                if peer.live_session() == ended {
-                    tracing::debug!(%node, "a member has restarted, so its idle conns are closed");
-                    peer.abort_settled_conns();
-                }
+            Presence::Live if needs_handshake => {
                 self.inner.shared.dials.request_dial(&peer, ConnRole::Bulk, DialReason::Doubt);
             }
             _ if peer.requests.is_empty() => (),
