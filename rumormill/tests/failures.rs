@@ -7,6 +7,7 @@ mod firewall;
 mod former_members;
 mod long_paths;
 mod mixes;
+mod successors;
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 

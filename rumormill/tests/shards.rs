@@ -2,6 +2,7 @@
 #![cfg(all(feature = "testing", feature = "typed"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod crash_loops;
 mod histories;
 mod operators;
 mod programs;

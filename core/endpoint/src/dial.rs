@@ -152,8 +152,10 @@ impl EndpointInner {
         if let Some(peer) = expected.filter(|peer| caps.secure && peer.id.is_main()) {
             target.expect = Expect::Node(peer.node());
         }
-        // Where a transport has no connections, the peer recognizes this node by its address alone.
-        if caps.end == End::None {
+        // Where a transport has no connections, the peer recognizes this node by its address alone. But
+        // the successor of a peer may be dialling that address. It would give way to this dial, which is then given up.
+        let is_replaced = || expected.is_some_and(|peer| peer.with_routes(|it| it.is_replaced()));
+        if caps.end == End::None && !is_replaced() {
             target.from = self.listener_towards(addr);
         }
         let after = self.config.timeouts.dial;
@@ -250,13 +252,14 @@ impl EndpointInner {
         if matches!(error, Error::Busy { .. }) {
             return;
         }
-        let had_worked = peer.id.is_main() && peer.with_routes(|routes| routes.works(addr));
-        if had_worked && error.is_no_listener() {
-            self.report_lost(peer);
-        }
+        let had_worked = peer.with_routes(|routes| routes.works(addr));
         let heard = peer.links().iter().map(|link| link.health().0).max();
         let peers = self.peer_count();
         let rng = &mut *self.rng();
         peer.with_routes(|it| it.on_dial_failed(addr, error, heard, peers, Instant::now(), rng));
+        let is_replaced = error.is_other_node() && peer.with_routes(|routes| routes.is_replaced());
+        if peer.id.is_main() && (is_replaced || had_worked && error.is_no_listener()) {
+            self.report_lost(peer);
+        }
     }
 }

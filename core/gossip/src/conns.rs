@@ -33,6 +33,11 @@ pub trait Conns: Send + Sync {
         true
     }
 
+    /// Whether another node has taken over the address of a peer.
+    fn is_replaced(&self, _peer: NodeId) -> bool {
+        false
+    }
+
     /// The state of the forwards to a peer; `None` without a conn.
     fn forwards_to(&self, _peer: NodeId) -> Option<FlowStatus> {
         None

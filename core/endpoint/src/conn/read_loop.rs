@@ -494,7 +494,10 @@ impl ConnContext {
                     // The address of the peer is validated, and it starts a new handshake.
                     None => {
                         tracing::debug!("the peer starts a new handshake");
-                        self.link.abort();
+                        if hello.claim.party.node != self.peer.node() {
+                            self.peer.with_routes(|it| it.on_other_node(&self.info.remote));
+                        }
+                        self.on_new_process();
                     }
                 }
             }
@@ -504,7 +507,7 @@ impl ConnContext {
                     && self.link.lock().sent_frames.on_stateless_reset(echo) =>
             {
                 tracing::debug!("the peer has restarted, and cannot open the frames for it");
-                self.link.abort();
+                self.on_new_process();
             }
             // Late duplicates of replies.
             HandshakeMessage::Challenge(_)
@@ -514,6 +517,13 @@ impl ConnContext {
             }
         }
         Ok(())
+    }
+
+    /// Ends a conn of datagrams whose other side has lost its state. Its address has led to the peer until now, so
+    /// it is evidence of a crash if another node answers there.
+    fn on_new_process(&self) {
+        self.peer.with_routes(|routes| routes.set_answered(&self.info.remote, true));
+        self.link.abort();
     }
 
     fn on_read_error(&self, error: &TransportError) -> CloseReason {

@@ -17,7 +17,8 @@ impl Endpoint {
     }
 
     /// Subscribes to the peers whose processes may have ended: a conn was cut, a watched peer has closed a
-    /// stream, or a route that worked refuses dials. While 256 reports are unread, the oldest are dropped.
+    /// stream, or a route that worked refuses dials or leads to another node. While 256 reports are unread, the
+    /// oldest are dropped.
     #[doc(hidden)]
     pub fn lost_peers(&self) -> broadcast::Receiver<NodeId> {
         self.inner.lost_peers.subscribe()

@@ -49,6 +49,11 @@ impl PeerReport {
         self.0.as_ref()?.backlog_moved_at().map(|moved| moved.elapsed())
     }
 
+    /// Whether another node has taken over the address of the peer.
+    pub fn is_replaced(&self) -> bool {
+        self.0.as_ref().is_some_and(|peer| peer.with_routes(|routes| routes.is_replaced()))
+    }
+
     /// Whether the peer has lost its conns, and has a route left that has not failed.
     pub fn is_newly_silent(&self) -> bool {
         self.0.as_ref().is_some_and(|peer| {

@@ -38,6 +38,8 @@ pub(crate) struct Route {
     health: RouteHealth,
     /// Whether the peer has answered there, and no check was refused since.
     has_answered: bool,
+    /// Whether the peer has ever answered there.
+    has_led_to_peer: bool,
     /// Whether another node has ever answered there.
     has_led_elsewhere: bool,
     /// Whether the peer has answered there after another node, as behind a load balancer.
@@ -87,6 +89,7 @@ impl Route {
             is_own: false,
             health: RouteHealth::default(),
             has_answered: false,
+            has_led_to_peer: false,
             has_led_elsewhere: false,
             is_shared: false,
             closed_at: None,
@@ -126,6 +129,7 @@ impl Routes {
                 route.health = known.health.clone();
                 route.taken = known.taken;
                 route.has_answered = known.has_answered;
+                route.has_led_to_peer = known.has_led_to_peer;
                 route.has_led_elsewhere = known.has_led_elsewhere;
                 route.is_shared = known.is_shared;
                 if route.caps.is_ok() && known.caps.is_ok() {
@@ -302,6 +306,7 @@ impl Routes {
     pub(crate) fn set_answered(&mut self, addr: &Addr, has_answered: bool) {
         if let Some(route) = self.list.iter_mut().find(|route| route.addr == *addr) {
             route.has_answered = has_answered;
+            route.has_led_to_peer |= has_answered;
         }
     }
 
@@ -315,6 +320,15 @@ impl Routes {
     /// Whether this address leads to the peer and to other nodes in turns.
     pub(crate) fn is_shared(&self, addr: &Addr) -> bool {
         self.list.iter().any(|route| route.addr == *addr && route.is_shared)
+    }
+
+    /// Whether another node has taken over the address of the peer. An equal address alone proves nothing, since
+    /// the bridges of many hosts have the same one. So it has to have led to the peer, or be its only one.
+    pub(crate) fn is_replaced(&self) -> bool {
+        let own = || self.list.iter().filter(|route| route.is_own);
+        let is_only = |route: &Route| own().all(|other| other.addr.rest() == route.addr.rest());
+        let mut taken = own().filter(|route| route.has_led_elsewhere && !route.is_shared);
+        taken.any(|route| route.has_led_to_peer || is_only(route))
     }
 
     /// When a check last found the port of this address closed.
@@ -632,6 +646,27 @@ mod tests {
         routes.on_success(&"tcp://bridge:2".parse().unwrap(), Caps::STREAM);
         routes.set_locality(&"tcp://bridge:1".parse().unwrap(), Locality::OtherHost);
         assert_eq!(checked(&routes).len(), 3, "one has led to the peer, and one has moved");
+    }
+
+    #[test]
+    fn another_node_replaces_a_peer_only_at_an_address_that_was_the_peers() {
+        let bridge: Addr = "tcp://bridge:1".parse().unwrap();
+        let mut routes = advertised(&[
+            ("tcp://bridge:1", Locality::OtherHost),
+            ("tcp://lan:1", Locality::OtherHost),
+        ]);
+        routes.on_other_node(&bridge);
+        assert!(!routes.is_replaced(), "the address may be that of many hosts");
+        routes.set_answered(&bridge, true);
+        routes.set_answered(&bridge, false);
+        assert!(routes.is_replaced(), "it has led to the peer");
+        routes.on_success(&bridge, Caps::STREAM);
+        assert!(!routes.is_replaced(), "it leads to both in turns");
+
+        let mut routes = advertised(&[("tcp://bridge:1", Locality::OtherHost)]);
+        assert!(!routes.is_replaced());
+        routes.on_other_node(&bridge);
+        assert!(routes.is_replaced(), "the peer has no other address");
     }
 
     #[test]

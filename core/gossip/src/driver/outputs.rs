@@ -169,6 +169,10 @@ impl Conns for Endpoint {
         unpack(address).is_ok_and(|addr| Self::is_checked_at(self, peer, &addr))
     }
 
+    fn is_replaced(&self, peer: NodeId) -> bool {
+        self.peer_report(peer).is_replaced()
+    }
+
     fn forwards_to(&self, peer: NodeId) -> Option<FlowStatus> {
         self.peer_report(peer).gossip(FORWARDS)
     }

@@ -280,7 +280,7 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     pub(super) fn next_alert_due(&self) -> Option<Time> {
-        let alerts = self.crashes.alerts.values().filter_map(|alert| self.due(alert));
+        let alerts = self.crashes.alerts.iter().filter_map(|(node, alert)| self.due(*node, alert));
         alerts.chain(self.crashes.deferred.next_due()).min()
     }
 
@@ -289,8 +289,8 @@ impl<S: Signer + ?Sized> Swim<S> {
     pub(super) fn on_alert_timer(&mut self, now: Time) {
         self.check_all_if_many_crash(now);
         self.crashes.deferred.take_due(now).into_iter().for_each(|node| self.request_check(node));
-        let is_due = |alert: &Alert| self.due(alert).is_some_and(|due| due <= now);
-        let due = self.crashes.alerts.iter().filter(|(_, alert)| is_due(alert));
+        let is_due = |node, alert| self.due(node, alert).is_some_and(|due| due <= now);
+        let due = self.crashes.alerts.iter().filter(|(node, alert)| is_due(**node, alert));
         for node in due.map(|(node, _)| *node).collect::<Vec<_>>() {
             let Some(mut alert) = self.crashes.alerts.remove(&node) else { continue };
             if !self.table.is_suspected(node) {
@@ -317,11 +317,15 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Returns when the suspicion of an alert ends, unless that waits for a check.
-    fn due(&self, alert: &Alert) -> Option<Time> {
+    fn due(&self, node: NodeId, alert: &Alert) -> Option<Time> {
         if alert.confirmation == Confirmation::Requested {
             return None;
         }
-        let due = (alert.since + self.time_to_refute(alert.is_closed)).max(alert.refused_at?);
+        let mut due = alert.refused_at?;
+        // No firewall answers as another node. And with a wait, a crash loop would always leave a dead member listed.
+        if !self.conns.is_replaced(node) {
+            due = due.max(alert.since + self.time_to_refute(alert.is_closed));
+        }
         Some(due.max(alert.postponed.unwrap_or(due)).max(self.crashes.deferred.held_until()))
     }
 

@@ -265,6 +265,9 @@ impl<S: Signer + ?Sized> Swim<S> {
             MemberChange::Noted => return,
         };
         debug!(%node, "{message}");
+        if change == MemberChange::Joined {
+            self.check_predecessors(node);
+        }
         self.event(event);
     }
 

@@ -97,6 +97,18 @@ impl<S: Signer + ?Sized> Swim<S> {
         Some(Check { node, version, is_last, identify, witnesses: self.dial_witnesses(node, rng) })
     }
 
+    /// Has the members checked again whose address a new member may have taken over since their alert.
+    pub(in crate::swim) fn check_predecessors(&mut self, node: NodeId) {
+        let addresses = |node| self.table.get(node).into_iter().flat_map(|it| &it.record.addresses);
+        for (suspect, alert) in &self.crashes.alerts {
+            let mut own = addresses(*suspect).filter(|it| !it.starts_with(&FEATURES));
+            if own.any(|address| addresses(node).any(|other| other == address)) {
+                debug!(%suspect, %node, "a new member has the address of a suspect; checking it");
+                self.crashes.wanted.insert(*suspect, alert.version);
+            }
+        }
+    }
+
     /// Handles the result of a check, which began when the member had this version.
     pub(crate) fn on_checked(
         &mut self,
