@@ -76,17 +76,13 @@ pub(crate) async fn take_over<T>(
 fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
     let partition = &mut table.partitions[offered.partition as usize];
     debug_assert!(partition.keys.is_empty());
-    let is_saved = offered.is_saved();
+    let is_saved = offered.notes.is_saved;
     for (key, value) in offered.keys {
         let cell = Cell::new(key, Some(value), !is_saved, partition.era);
         partition.keys.insert(cell.key.clone(), cell);
     }
-    let is_doubted = offered.notes.as_ref().is_some_and(|notes| notes.is_doubted);
-    match offered.notes {
-        Some(notes) => partition.history = notes.history,
-        // The token is older than any that is made from now on, which is all that matters.
-        None => partition.history.restart(holder.now_ms()),
-    }
+    let is_doubted = offered.notes.is_doubted;
+    partition.history = offered.notes.history;
     table.tokens.set_doubted(offered.partition, is_doubted);
     table.schedule_all(offered.partition);
     if is_doubted {
@@ -106,9 +102,9 @@ fn contest<T>(
 ) {
     let number = offered.partition;
     table.outdate(number);
-    let is_saved = offered.is_saved();
+    let is_saved = offered.notes.is_saved;
     let own = &mut table.partitions[number as usize];
-    let newer = offered.notes.filter(|notes| notes.history.made_at > own.history.made_at);
+    let newer = Some(offered.notes).filter(|notes| notes.history.made_at > own.history.made_at);
     let is_offer_newer = newer.is_some();
     let tie_age = newer
         .as_ref()

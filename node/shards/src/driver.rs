@@ -31,7 +31,6 @@ use crate::{
     store,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
-    wire::Version,
 };
 
 /// What a node does for its shards.
@@ -93,9 +92,7 @@ impl<T: Value> Shards<T> {
             closed: Latch::new(),
             stopped: Latch::new(),
         });
-        // The newer version first, so that no sender finds only the older one.
-        let offers = [Version::WithNotes, Version::Plain].map(|it| receiver::protocol(&holder, it));
-        for protocol in [search::protocol(&holder)].into_iter().chain(offers) {
+        for protocol in [search::protocol(&holder), receiver::protocol(&holder)] {
             let state = state.clone();
             let protocol = protocol.reserved().allow(move |node| state.view().get(node).is_some());
             protocols.serve(protocol).map_err(|error| ShardsError::of_serve(&error, &name))?;

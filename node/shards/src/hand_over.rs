@@ -9,7 +9,7 @@ use std::{
 };
 
 use rumormill_endpoint::Retry;
-use rumormill_protocol::{Codec, ErrorKind, Stream};
+use rumormill_protocol::{Codec, Stream};
 use rumormill_state::{MemberChange, MemberChanges, Readiness, Removal};
 use rumormill_transport_api::{NodeId, excerpt};
 use tokio::{
@@ -25,7 +25,7 @@ use crate::{
     shards::Value,
     tokens::{Freeze, OfferId, Subject, Tokens},
     waits::{doubling, retry_at, sleep_until_some},
-    wire::{Notes, OfferHead, Version, decode_taken, put_bytes, put_partition},
+    wire::{Notes, OfferHead, decode_taken, offers_protocol, put_bytes, put_partition},
 };
 
 /// Pushes to one member the partitions that it owns.
@@ -43,7 +43,6 @@ struct Sender<'a, T> {
 /// Frozen partitions, and the offer with their keys.
 struct Batch {
     partitions: Vec<u32>,
-    version: Version,
     offer: Vec<u8>,
     /// Whether an attempt has got so far that the receiver may have taken it.
     may_be_taken: AtomicBool,
@@ -126,8 +125,8 @@ impl<T: Value> Sender<'_, T> {
         let epoch = receiver.epoch();
         // Before anything is frozen, so that a member which cannot be reached holds up no key for long.
         let limit = if self.closing.is_empty() { Duration::MAX } else { CLOSED_OPEN_TIMEOUT };
-        let (version, stream) = timeout(limit, self.open_newest()).await.ok()?.ok()?;
-        let batch = self.freeze(ready, version, view.get(self.holder.own)?.epoch(), epoch);
+        let stream = timeout(limit, self.open()).await.ok()?.ok()?;
+        let batch = self.freeze(ready, view.get(self.holder.own)?.epoch(), epoch);
         if batch.partitions.is_empty() {
             return Some(0);
         }
@@ -150,13 +149,7 @@ impl<T: Value> Sender<'_, T> {
     }
 
     /// Freezes and encodes partitions until the batch is full. Those with handlers begin to close instead.
-    fn freeze(
-        &mut self,
-        ready: &[u32],
-        version: Version,
-        own_epoch: u64,
-        receiver_epoch: u64,
-    ) -> Batch {
+    fn freeze(&mut self, ready: &[u32], own_epoch: u64, receiver_epoch: u64) -> Batch {
         let Self { holder, to, .. } = *self;
         let serial = {
             let mut table = holder.table.lock();
@@ -165,8 +158,7 @@ impl<T: Value> Sender<'_, T> {
         };
         let id = OfferId { epoch: own_epoch, serial };
         let offer = OfferHead { partitions: holder.partitions, id, receiver_epoch }.encode();
-        let mut batch =
-            Batch { partitions: Vec::new(), version, offer, may_be_taken: false.into() };
+        let mut batch = Batch { partitions: Vec::new(), offer, may_be_taken: false.into() };
         let owners = holder.owners.current();
         for &partition in ready.iter().filter(|it| owners.partition_owners(**it) == [to]) {
             let now = Instant::now();
@@ -222,18 +214,14 @@ impl<T: Value> Sender<'_, T> {
         });
         let cells = Vec::from_iter(current.cloned());
         // The receiver loads a saved key that comes without a value, so its timer is not lost.
-        awaited.retain(|_| is_saved && batch.version == Version::WithNotes);
+        awaited.retain(|_| is_saved);
         let is_doubted = table.tokens.is_doubted(partition);
-        let notes = (batch.version == Version::WithNotes).then(|| Notes {
-            is_saved,
-            is_doubted,
-            history: own.history.clone(),
-        });
+        let notes = Notes { is_saved, is_doubted, history: own.history.clone() };
         let generation = table.tokens.generation(partition);
         drop(table);
         let start = batch.offer.len();
         let count = awaited.len() + cells.len();
-        put_partition(&mut batch.offer, partition, generation, notes.as_ref(), count);
+        put_partition(&mut batch.offer, partition, generation, &notes, count);
         for key in awaited {
             put_bytes(&mut batch.offer, key.as_bytes());
             put_bytes(&mut batch.offer, &[]);
@@ -316,32 +304,19 @@ impl<T: Value> Sender<'_, T> {
         }
     }
 
-    async fn open_newest(&self) -> Result<(Version, Stream), rumormill_protocol::Error> {
-        match self.open(Version::WithNotes).await {
-            Err(error) if error.kind() == ErrorKind::UnknownProtocol => {
-                Ok((Version::Plain, self.open(Version::Plain).await?))
-            }
-            opened => Ok((Version::WithNotes, opened?)),
-        }
-    }
-
-    async fn open(&self, version: Version) -> Result<Stream, rumormill_protocol::Error> {
-        self.holder.protocols.open(self.to, &version.protocol_name(&self.holder.name)).await
+    async fn open(&self) -> Result<Stream, rumormill_protocol::Error> {
+        self.holder.protocols.open(self.to, &offers_protocol(&self.holder.name)).await
     }
 
     async fn exchange(&self, stream: Option<Stream>, batch: &Batch) -> io::Result<Vec<u8>> {
         let mut stream = match stream {
             Some(stream) => stream,
-            None => self.open(batch.version).await.map_err(io::Error::other)?,
+            None => self.open().await.map_err(io::Error::other)?,
         };
-        if batch.version == Version::Plain {
-            stream.write_all(&batch.offer).await?;
-        } else {
-            stream.write_u64(batch.offer.len() as u64).await?;
-            stream.write_all(&batch.offer).await?;
-            stream.flush().await?;
-            stream.read_u8().await?;
-        }
+        stream.write_u64(batch.offer.len() as u64).await?;
+        stream.write_all(&batch.offer).await?;
+        stream.flush().await?;
+        stream.read_u8().await?;
         batch.may_be_taken.store(true, Relaxed);
         stream.shutdown().await?;
         let mut answer = Vec::new();

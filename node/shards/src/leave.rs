@@ -140,20 +140,12 @@ async fn confirmations<T>(holder: &Holder<T>) {
         sleep_until(retry_at(RETRY, failures)).await;
         let mut replies = holder.protocols.query_bytes(open, PROTOCOL, &tag);
         while let Some((node, reply)) = replies.next().await {
-            // A node without the protocol calls no shards, unless it runs 0.13.
-            let error = reply.err().map(|error| error.kind());
-            if error.is_none_or(|kind| {
-                kind == Some(ErrorKind::UnknownProtocol) && !is_0_13(holder, node)
-            }) {
+            // A node without the protocol calls no shards.
+            if reply.err().is_none_or(|error| error.kind() == Some(ErrorKind::UnknownProtocol)) {
                 confirmed.insert(node);
             }
         }
     }
-}
-
-fn is_0_13<T>(holder: &Holder<T>, node: NodeId) -> bool {
-    let features = holder.endpoint.upgrade().and_then(|endpoint| endpoint.peer_features(node));
-    features.is_some_and(|features| !features.contains(Features::CLUSTER_SEARCH))
 }
 
 /// Returns the clients whose calls may be on their way.

@@ -16,62 +16,57 @@ use crate::{
     hand_over::MAX_BATCHES,
     holder::{Holder, without_panic},
     shards::Value,
-    wire::{Offered, Version, decode_offer, encode_taken},
+    wire::{Offered, decode_offer, encode_taken, offers_protocol},
 };
 
 /// Keeps an offer in the table while its sender may give the keys up.
 struct Arrival<'a, T>(&'a Holder<T>, NodeId);
 
 /// Returns a protocol that takes the offers of other members.
-pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>, version: Version) -> Protocol {
-    let handler = move |holder: Arc<Holder<T>>, stream: Stream| async move {
-        if let Err(error) = receive(&holder, version, stream).await {
+pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>) -> Protocol {
+    let handler = async |holder: Arc<Holder<T>>, stream: Stream| {
+        if let Err(error) = receive(&holder, stream).await {
             debug!(placement = &*holder.name, %error, "an offer has got no answer");
         }
     };
-    Protocol::streams(&version.protocol_name(&holder.name), holder.clone(), handler)
+    Protocol::streams(&offers_protocol(&holder.name), holder.clone(), handler)
         .concurrency(MAX_BATCHES)
 }
 
 /// Returns the unsaved keys that were arriving when the node ended without a leave.
 pub(crate) fn cut_off<T: Value>(holder: &Holder<T>) -> Vec<(String, T)> {
     let offers = take(&mut holder.table.lock().arriving);
-    let offers = offers.values().filter_map(|offer| decode_offer(offer, Version::WithNotes));
-    let unsaved = offers.flat_map(|(_, offered)| offered).filter(|offered| !offered.is_saved());
+    let offers = offers.values().filter_map(|offer| decode_offer(offer));
+    let unsaved = offers.flat_map(|(_, offered)| offered).filter(|offered| !offered.notes.is_saved);
     let keys = unsaved.flat_map(|offered| offered.keys).filter_map(|it| decode(it).ok());
     keys.map(|(key, value)| (key.into(), value)).collect()
 }
 
-async fn receive<T: Value>(
-    holder: &Arc<Holder<T>>,
-    version: Version,
-    mut stream: Stream,
-) -> io::Result<()> {
-    let len = if version == Version::Plain { u64::MAX } else { stream.read_u64().await? };
+async fn receive<T: Value>(holder: &Arc<Holder<T>>, mut stream: Stream) -> io::Result<()> {
+    let len = stream.read_u64().await?;
     let mut offer = Vec::new();
     (&mut stream).take(len).read_to_end(&mut offer).await?;
     let offer = Bytes::from(offer);
     let (head, offered) =
-        decode_offer(&offer, version).ok_or_else(|| io::Error::other("it is malformed"))?;
+        decode_offer(&offer).ok_or_else(|| io::Error::other("it is malformed"))?;
     // An earlier start of this node may have taken the offer, and passed it on.
     if holder.epoch_of(holder.own) != Some(head.receiver_epoch)
         || head.partitions != holder.partitions
     {
         return Err(io::Error::other("it is meant for another start of this node"));
     }
-    if version == Version::WithNotes {
-        let _arrival = Arrival::new(holder, stream.peer(), offer.clone());
-        stream.write_u8(0).await?;
-        stream.flush().await?;
-        if stream.read(&mut [0]).await? > 0 {
-            return Err(io::Error::other("it is longer than it has said"));
-        }
+    let arrival = Arrival::new(holder, stream.peer(), offer.clone());
+    stream.write_u8(0).await?;
+    stream.flush().await?;
+    if stream.read(&mut [0]).await? > 0 {
+        return Err(io::Error::other("it is longer than it has said"));
     }
+    drop(arrival);
     let mut problem = String::new();
     let mut decoded = BTreeMap::new();
     let mut without_value = Vec::new();
     for offered in offered {
-        let is_saved = offered.is_saved();
+        let is_saved = offered.notes.is_saved;
         let Offered { partition, generation, notes, keys } = offered;
         // A value that the store has can be loaded instead.
         let keys = keys.into_iter().filter_map(|(key, value)| match decode((key, value)) {

@@ -41,19 +41,11 @@ pub(crate) struct OfferHead {
     pub(crate) receiver_epoch: u64,
 }
 
-/// The version of the protocol of offers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Version {
-    /// The only one of 0.13.
-    Plain = 1,
-    WithNotes = 2,
-}
-
 /// A partition of an offer, with its values encoded or not.
 pub(crate) struct Offered<'a, V> {
     pub(crate) partition: u32,
     pub(crate) generation: u64,
-    pub(crate) notes: Option<Notes>,
+    pub(crate) notes: Notes,
     pub(crate) keys: Vec<(&'a str, V)>,
 }
 
@@ -63,18 +55,6 @@ pub(crate) struct Notes {
     pub(crate) is_saved: bool,
     pub(crate) is_doubted: bool,
     pub(crate) history: History,
-}
-
-impl Version {
-    pub(crate) fn protocol_name(self, placement: &str) -> String {
-        format!("rumormill/offers/{}/{placement}", self as u8)
-    }
-}
-
-impl<V> Offered<'_, V> {
-    pub(crate) fn is_saved(&self) -> bool {
-        self.notes.as_ref().is_some_and(|notes| notes.is_saved)
-    }
 }
 
 impl<'a> CallHead<'a> {
@@ -140,31 +120,29 @@ impl OfferHead {
     }
 }
 
+pub(crate) fn offers_protocol(placement: &str) -> String {
+    format!("rumormill/offers/2/{placement}")
+}
+
 /// Begins a partition of an offer. Each of its keys follows with [`put_bytes`], and then the value.
 pub(crate) fn put_partition(
     bytes: &mut Vec<u8>,
     partition: u32,
     generation: u64,
-    notes: Option<&Notes>,
+    notes: &Notes,
     keys: usize,
 ) {
     bytes.put_u32(partition);
     bytes.put_u64(generation);
-    if let Some(Notes { is_saved, is_doubted, history }) = notes {
-        bytes.put_u8(
-            u8::from(*is_saved) | u8::from(*is_doubted) << 1 | u8::from(history.is_tied) << 2,
-        );
-        bytes.put_u64(history.made_at);
-        bytes.put_u32(history.removed.len() as u32);
-        history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
-    }
+    let Notes { is_saved, is_doubted, history } = notes;
+    bytes.put_u8(u8::from(*is_saved) | u8::from(*is_doubted) << 1 | u8::from(history.is_tied) << 2);
+    bytes.put_u64(history.made_at);
+    bytes.put_u32(history.removed.len() as u32);
+    history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
     bytes.put_u32(keys as u32);
 }
 
-pub(crate) fn decode_offer(
-    mut rest: &[u8],
-    version: Version,
-) -> Option<(OfferHead, Vec<Offered<'_, &[u8]>>)> {
+pub(crate) fn decode_offer(mut rest: &[u8]) -> Option<(OfferHead, Vec<Offered<'_, &[u8]>>)> {
     let partitions = rest.try_get_u32().ok()?;
     let id = OfferId { epoch: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
     let head = OfferHead { partitions, id, receiver_epoch: rest.try_get_u64().ok()? };
@@ -172,7 +150,7 @@ pub(crate) fn decode_offer(
     while !rest.is_empty() {
         let partition = rest.try_get_u32().ok().filter(|partition| *partition < partitions)?;
         let generation = rest.try_get_u64().ok()?;
-        let notes = if version == Version::Plain { None } else { Some(get_notes(&mut rest)?) };
+        let notes = get_notes(&mut rest)?;
         let mut keys = Vec::new();
         for _ in 0..rest.try_get_u32().ok()? {
             keys.push((str::from_utf8(get_bytes(&mut rest)?).ok()?, get_bytes(&mut rest)?));
@@ -229,21 +207,19 @@ pub(crate) fn decode_answer(mut rest: &[u8]) -> Option<Answer> {
 /// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
 #[doc(hidden)] // For the fuzzer.
 pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
-    let offer = |version| {
-        let (head, offered) = decode_offer(input, version)?;
+    let offer = decode_offer(input).map(|(head, offered)| {
         let mut bytes = head.encode();
         for Offered { partition, generation, notes, keys } in offered {
-            put_partition(&mut bytes, partition, generation, notes.as_ref(), keys.len());
+            put_partition(&mut bytes, partition, generation, &notes, keys.len());
             for (key, value) in keys {
                 put_bytes(&mut bytes, key.as_bytes());
                 put_bytes(&mut bytes, value);
             }
         }
-        Some(bytes)
-    };
+        bytes
+    });
     let all = [
-        offer(Version::Plain),
-        offer(Version::WithNotes),
+        offer,
         CallHead::decode(input).map(|(head, _)| head.encode()),
         Status::decode(input).map(|(status, body)| status.with_body(body).into()),
         decode_taken(input).map(|(taken, problem)| encode_taken(&taken, problem)),
@@ -289,24 +265,20 @@ mod tests {
     #[test]
     fn the_vectors_in_the_docs_are_current() {
         let id = OfferId { epoch: 1, serial: 2 };
-        let offer = |notes| {
-            let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
-            put_partition(&mut offer, 7, 5, notes, 1);
-            put_bytes(&mut offer, b"k");
-            put_bytes(&mut offer, b"v");
-            offer
-        };
         let mut history = History { made_at: 4, ..History::default() };
         history.on_removed("r", 64);
         let notes = Notes { is_saved: false, is_doubted: true, history };
+        let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
+        put_partition(&mut offer, 7, 5, &notes, 1);
+        put_bytes(&mut offer, b"k");
+        put_bytes(&mut offer, b"v");
         let question = Question { members: 9, partitions: vec![7, 8], copies: Vec::new() };
         let answer = Answer { generations: 1, held: vec![7], pending: vec![8] };
         let page = include_str!("../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("shard call", CallHead { is_lost: false, key: "k" }.encode()),
-            ("shard offer", offer(None)),
-            ("shard offer with notes", offer(Some(&notes))),
+            ("shard offer", offer),
             ("shard taken", encode_taken(&[7], "")),
             ("shard question", encode_question(64, &question)),
             ("shard answer", encode_answer(&answer)),

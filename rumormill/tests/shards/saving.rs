@@ -129,26 +129,21 @@ async fn the_last_holder_leaves_nothing_behind_that_is_saved() {
 
 #[tokio::test(start_paused = true)]
 async fn values_of_a_holder_without_save_are_saved_even_if_the_store_is_down_at_first() {
-    for has_notes in [true, false] {
-        let mut cluster = Cluster::new(seed(1));
-        let store = Store::default();
-        let old = store.hold_without_save(&cluster.start("old").await.unwrap(), placement());
-        for key in keys() {
-            old.call(key, Push(1)).await.unwrap();
-        }
-        store.0.lock().fault = Some(Fault::Fails);
-        let node = cluster.start("new").await.unwrap();
-        let new = store.hold(&node, placement());
-        // The sender then uses the offers of 0.13.
-        assert!(has_notes || node.protocols().stop_serving("rumormill/offers/2/lists"));
-        cluster.leave("old").await;
-        for key in keys().take(3) {
-            assert!(new.call(key, Push(2)).timeout(SECOND).await.is_err());
-        }
-        store.0.lock().fault = None;
-        wait(10 * SECOND).await;
-        assert!(keys().all(|key| store.numbers(&key) == [1]), "{has_notes}");
+    let mut cluster = Cluster::new(seed(1));
+    let store = Store::default();
+    let old = store.hold_without_save(&cluster.start("old").await.unwrap(), placement());
+    for key in keys() {
+        old.call(key, Push(1)).await.unwrap();
     }
+    store.0.lock().fault = Some(Fault::Fails);
+    let new = store.hold(&cluster.start("new").await.unwrap(), placement());
+    cluster.leave("old").await;
+    for key in keys().take(3) {
+        assert!(new.call(key, Push(2)).timeout(SECOND).await.is_err());
+    }
+    store.0.lock().fault = None;
+    wait(10 * SECOND).await;
+    assert!(keys().all(|key| store.numbers(&key) == [1]));
 }
 
 #[tokio::test(start_paused = true)]
