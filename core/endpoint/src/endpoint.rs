@@ -27,7 +27,7 @@ use std::{
     mem::DropGuard,
     net::IpAddr,
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -46,7 +46,7 @@ use crate::{
     clock::{Clock, saturating_add},
     config::{Config, Signing},
     conn::{in_use::InUse, run_connection},
-    connect::policy::DialDenied,
+    connect::{policy::DialDenied, race::unless_overtaken},
     dial::connector::run_connector,
     error::{Error, dial::problem},
     frame::{Class, Lane},
@@ -189,7 +189,7 @@ impl Endpoint {
     ///
     /// ```
     /// # mod rumormill { pub use {rumormill_endpoint as endpoint, rumormill_identity as identity, rumormill_registry::Registry}; }
-    /// use std::{sync::Arc, time::Duration};
+    /// use std::{sync::{Arc, atomic::AtomicBool}, time::Duration};
     ///
     /// use rumormill::{Registry, endpoint::{Admission, Class, Config, Endpoint}, identity::SecretKey};
     /// # use rumormill_transport_tcp as _;
@@ -303,6 +303,17 @@ impl Endpoint {
     #[doc(hidden)]
     pub async fn connect_once(&self, addr: &Addr) -> Result<NodeId, Error> {
         self.connect_with(addr, Retry { attempts: 1, ..Retry::default() }).await
+    }
+
+    /// Like [`connect_once`](Self::connect_once), for overlapping dials that share `has_winner`. Only the first that
+    /// is answered connects, since each later one would replace its conn. The others return `None`.
+    #[doc(hidden)]
+    pub async fn connect_first(
+        &self,
+        addr: &Addr,
+        has_winner: &AtomicBool,
+    ) -> Option<Result<NodeId, Error>> {
+        unless_overtaken(self.connect_once(addr), has_winner).await
     }
 
     async fn connect_with(&self, addr: &Addr, retry: Retry) -> Result<NodeId, Error> {

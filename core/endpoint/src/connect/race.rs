@@ -2,7 +2,7 @@
 
 use std::{
     future::{Future, poll_fn},
-    pin::Pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -39,6 +39,25 @@ struct Attempt<'a, K, T> {
 pub(crate) fn begin_confirming() {
     // Not every handshake belongs to a race.
     IS_CONFIRMING.try_with(|is_confirming| is_confirming.store(true, Relaxed)).ok();
+}
+
+/// Runs an attempt of a race whose attempts have their own tasks, and share `has_winner`. Returns `None` if another one
+/// has begun to confirm its handshake first.
+pub(crate) async fn unless_overtaken<T>(
+    attempt: impl Future<Output = T>,
+    has_winner: &AtomicBool,
+) -> Option<T> {
+    let is_confirming = Arc::new(AtomicBool::new(false));
+    let mut attempt = pin!(IS_CONFIRMING.scope(is_confirming.clone(), attempt));
+    poll_fn(|context| {
+        if has_winner.load(Relaxed) && !is_confirming.load(Relaxed) {
+            return Poll::Ready(None);
+        }
+        let polled = attempt.as_mut().poll(context);
+        has_winner.fetch_or(is_confirming.load(Relaxed), Relaxed);
+        polled.map(Some)
+    })
+    .await
 }
 
 impl<'a, K, T> Race<'a, K, T> {

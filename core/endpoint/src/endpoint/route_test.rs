@@ -72,6 +72,21 @@ impl Endpoint {
         Box::pin(self.inner.test_route(addr, member))
     }
 
+    /// Returns the node that a new dial of an address reaches, if both sides admit each other. Cancel-safe.
+    pub fn identify<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, Option<NodeId>> {
+        Box::pin(async move {
+            // The dial of some addresses starts a program.
+            if self.inner.reached_at(addr).is_empty() {
+                return None;
+            }
+            let after = self.inner.config.timeouts.dial;
+            let trial = self.inner.run_trial(addr, None, Source::NewSocket, Probes::none(), after);
+            let trial =
+                trial.await.inspect_err(|error| debug!(%addr, %error, "a trial has failed"));
+            Some(trial.ok()?.node)
+        })
+    }
+
     /// Tests all addresses at once, as [`test_route`](Self::test_route) does. Cancel-safe.
     pub fn test_routes<'a>(
         &'a self,

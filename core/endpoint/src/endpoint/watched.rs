@@ -1,7 +1,7 @@
 //! Lets gossip [watch](crate::peer::watch) peers, and learn which of them may have ended.
 
 use rumormill_transport_api::NodeId;
-use tokio::sync::broadcast;
+use tokio::{sync::broadcast, time::Instant};
 
 use crate::endpoint::Endpoint;
 
@@ -14,6 +14,20 @@ impl Endpoint {
             peer.set_watched(is_watched);
             self.inner.dial_watched(&peer);
         }
+    }
+
+    /// Has a peer ack a probe on each open conn, so that its silence means something. Dials nothing.
+    #[doc(hidden)]
+    pub fn probe_peer(&self, node: NodeId) {
+        if let Some(peer) = self.inner.peer(node) {
+            peer.links().iter().for_each(|link| link.probe());
+        }
+    }
+
+    /// Returns when a dialer was last in a handshake with this node. One that has failed no longer counts.
+    #[doc(hidden)]
+    pub fn last_accepted_handshake(&self) -> Option<Instant> {
+        self.inner.accept_limiter.last_handshake(Instant::now())
     }
 
     /// Subscribes to the peers whose processes may have ended: a conn was cut, a watched peer has closed a

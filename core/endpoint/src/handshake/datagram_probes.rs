@@ -42,6 +42,15 @@ impl Probes {
         Self { count: 640, has_large: false, ..Self::first() }
     }
 
+    /// Returns no probes, for a trial that only shows which node answers.
+    pub(crate) fn none() -> Self {
+        Self { count: 0, ..Self::first() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// Returns the number of the probe that is sent now, and whether it is large; `None` after the last one.
     pub(super) fn next(&mut self, now: Instant) -> Option<(u16, bool)> {
         let number = u16::try_from(self.sent.len()).ok().filter(|number| *number < self.count)?;

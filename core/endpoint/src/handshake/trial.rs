@@ -69,6 +69,9 @@ impl HandshakeConn<'_> {
         }
         let mut trial =
             Trial { node, answer_time, round_trip: None, carries_long: None, loss: None };
+        if probes.is_empty() {
+            return Ok(trial);
+        }
         let max_frame = self.info.caps.max_message.min(claim.max_frame as usize);
         if self.is_lossy() {
             let len = required_packet(&self.info, &self.writer).min(max_frame).min(PROBE_LEN);

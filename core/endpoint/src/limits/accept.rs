@@ -25,8 +25,16 @@ pub(crate) struct AcceptLimiter {
     sources: Mutex<BTreeMap<IpAddr, Source>>,
     /// Evicts the conns of datagrams whose dialers have not shown a cookie yet, the oldest first.
     unvalidated: Mutex<VecDeque<oneshot::Sender<()>>>,
+    handshakes: Mutex<Handshakes>,
     open: usize,
     unauthenticated: usize,
+}
+
+/// The handshakes of accepted conns, of all sources.
+#[derive(Debug, Default)]
+struct Handshakes {
+    pending: usize,
+    last_success: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -52,6 +60,7 @@ impl AcceptLimiter {
         Arc::new(Self {
             sources: Mutex::default(),
             unvalidated: Mutex::default(),
+            handshakes: Mutex::default(),
             open,
             unauthenticated,
         })
@@ -82,7 +91,14 @@ impl AcceptLimiter {
             source.open += 1;
             source.unauthenticated += 1;
         }
+        self.handshakes.lock().pending += 1;
         Some(AcceptPermit { limiter: self.clone(), source, is_authenticated: false })
+    }
+
+    /// Returns `now` while a dialer is in its handshake, and otherwise when the last one was authenticated.
+    pub(crate) fn last_handshake(&self, now: Instant) -> Option<Instant> {
+        let handshakes = self.handshakes.lock();
+        if handshakes.pending > 0 { Some(now) } else { handshakes.last_success }
     }
 
     /// Lets a conn wait for its dialer's cookie. Returns what resolves when newer ones have evicted it.
@@ -117,8 +133,14 @@ impl AcceptPermit {
 
     /// Notes that the peer of the conn is authenticated.
     pub(crate) fn mark_authenticated(&mut self) {
+        self.limiter.handshakes.lock().last_success = Some(Instant::now());
+        self.end_handshake();
+    }
+
+    fn end_handshake(&mut self) {
         if !self.is_authenticated {
             self.is_authenticated = true;
+            self.limiter.handshakes.lock().pending -= 1;
             self.with(|source| source.unauthenticated = source.unauthenticated.saturating_sub(1));
         }
     }
@@ -140,7 +162,7 @@ impl AcceptPermit {
 
 impl Drop for AcceptPermit {
     fn drop(&mut self) {
-        self.mark_authenticated();
+        self.end_handshake();
         self.with(|source| source.open = source.open.saturating_sub(1));
     }
 }
