@@ -3,6 +3,7 @@
 
 mod address_changes;
 mod hosts;
+mod late_network;
 mod route_faults;
 
 use rustix::process::Signal;

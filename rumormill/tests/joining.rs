@@ -2,9 +2,11 @@
 #![cfg(all(feature = "testing", feature = "typed"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod balancer;
 mod errors;
 mod first_node;
 mod newcomers;
+mod remembered;
 
 use std::time::Duration;
 

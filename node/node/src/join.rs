@@ -5,6 +5,7 @@
 //! separately merge. It ignores the node's own addresses, so the first of many nodes behind one DNS
 //! name is ready although no other replies.
 
+mod balanced;
 mod dial;
 mod look;
 mod lookups;
@@ -14,6 +15,7 @@ mod round;
 mod search;
 mod status;
 mod turns;
+mod watched_seed;
 
 mod discovery;
 mod remembered;
@@ -38,16 +40,11 @@ use tokio::{
 use tracing::debug;
 
 pub(crate) use self::{
-    discovery::Discovery,
-    reason::dial_reason,
-    remembered::saved_members,
-    requested::RequestedJoins,
-    search::{ClusterSearch, SEARCH_TIMEOUT},
-    seed::Seed,
+    discovery::Discovery, reason::dial_reason, remembered::saved_members,
+    requested::RequestedJoins, search::ClusterSearch, seed::Seed,
 };
 use self::{discovery::Gains, look::Looks, lookups::Lookups, reason::Reason, screen::Screen};
 pub use self::{
-    discovery::REMEMBERED,
     search::recode_search_message,
     source_task::SourceStatus,
     status::{JoinAttempt, JoinStatus},
@@ -143,7 +140,6 @@ impl JoinLoop {
 
     async fn keep_joined(mut self) {
         let mut attempt = 0_u32;
-        let mut has_had_round = false;
         while !self.gossip.is_over() {
             if self.join_addrs.has_changed().unwrap_or(false) {
                 self.status.forget_attempts();
@@ -153,7 +149,8 @@ impl JoinLoop {
             let has_seeds = !addrs.is_empty() || self.discovery.is_configured();
             let has_any = has_seeds || self.discovery.has_sources();
             // A newcomer may join this node before the first round, which still has to look for the cluster.
-            let is_done = !has_any || (has_had_round && !self.gossip.read_members(is_alone));
+            let is_done =
+                !has_any || (self.status.has_had_round() && !self.gossip.read_members(is_alone));
             // A node that only remembers members does not wait for them.
             if !has_seeds {
                 self.set_joined();
@@ -163,20 +160,19 @@ impl JoinLoop {
             let outcome = if is_done {
                 JoinOutcome::Joined
             } else {
-                self.looks.stop_dialling();
                 tokio::select! {
                     biased;
                     Ok(()) = join_addrs.changed() => continue,
                     outcome = self.join_round(&addrs) => if has_seeds { outcome } else { JoinOutcome::Joined },
                 }
             };
-            has_had_round = true;
-            self.status.end_round();
-            self.search.on_round_ended();
+            // A source that lists only this node shows that there is no other, but a name or an address does not.
+            let is_own = outcome == JoinOutcome::OnlyOwnAddrs && !self.discovery.is_configured();
+            self.search.on_round_ended(is_own || !has_seeds);
             match outcome {
                 JoinOutcome::Joined => self.set_joined(),
                 // That does not show that members admit it.
-                JoinOutcome::OnlyOwnAddrs => self.set_ready(),
+                JoinOutcome::OnlyOwnAddrs => self.search.on_joined(),
                 // It was a member before.
                 JoinOutcome::Refused if self.status.has_joined() => {
                     self.status.set_cut_off(true);
@@ -207,13 +203,7 @@ impl JoinLoop {
 
     fn set_joined(&self) {
         self.status.set_cut_off(false);
-        self.set_ready();
-    }
-
-    fn set_ready(&self) {
-        // First, so that a node that has joined a running cluster has that when it is ready.
         self.search.on_joined();
-        self.status.set_has_joined();
     }
 
     /// Notes what came of an attempt to join at a single address.
@@ -342,9 +332,16 @@ fn is_alone(members: &[MemberInfo]) -> bool {
 
 /// Whether a live member advertises `addr`.
 fn is_advertised(addr: &Addr, members: &[MemberInfo]) -> bool {
-    let live = members.iter().filter(|member| member.status().is_live());
-    let mut advertised = live.flat_map(|member| &member.addresses);
-    advertised.any(|other| other.scheme() == addr.scheme() && other.rest() == addr.rest())
+    members.iter().any(|member| member.status().is_live() && advertises(member, addr))
+}
+
+fn advertises(member: &MemberInfo, addr: &Addr) -> bool {
+    member.addresses.iter().any(|other| is_same(other, addr))
+}
+
+/// Whether two addresses differ at most in their options, and in the name that was resolved.
+fn is_same(one: &Addr, other: &Addr) -> bool {
+    one.scheme() == other.scheme() && one.rest() == other.rest()
 }
 
 /// How often a node checks whether the members still admit it.

@@ -33,7 +33,7 @@ pub use client::recode_client_frame;
 pub use client::{Client, FollowError, Followers};
 #[doc(hidden)]
 pub use join::recode_search_message;
-pub use join::{JoinAttempt, JoinStatus, REMEMBERED, SourceStatus};
+pub use join::{JoinAttempt, JoinStatus, SourceStatus};
 pub use node_core::{
     AlreadyLeaving, DrainReport, FailedHook, Listening, NodeCore, NotReady, StartOptions, Starting,
     routes,

@@ -41,7 +41,7 @@ use crate::{
     addresses::OwnProfile,
     admission::{Admitter, Context},
     client::Followers,
-    join::{ClusterSearch, Discovery, JoinStatus, RequestedJoins, SEARCH_TIMEOUT, SourceStatus},
+    join::{ClusterSearch, Discovery, JoinStatus, RequestedJoins, SourceStatus},
     tickets::StateLock,
 };
 
@@ -140,7 +140,7 @@ impl NodeCore {
 
     /// Waits for a node that is about to find or to found its cluster. Cancel-safe.
     pub async fn await_search(&self) {
-        timeout(SEARCH_TIMEOUT, self.search.ended()).await.unwrap_or_default();
+        timeout(self.search.timeout(), self.search.ended()).await.unwrap_or_default();
     }
 
     /// Says what the search for the cluster is waiting for; `None` once the node has its cluster.

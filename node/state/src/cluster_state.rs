@@ -14,7 +14,7 @@ use rumormill_gossip::Gossip;
 use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::{Protocols, ServeError, ServiceClient};
 use rumormill_transport_api::NodeId;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use crate::{
     changes::{KeyChanges, MemberChanges},
@@ -58,7 +58,7 @@ impl ClusterState {
     #[doc(hidden)]
     pub fn start(
         (endpoint, gossip, protocols): (&Arc<Endpoint>, &Gossip, &Protocols),
-        has_cluster: watch::Receiver<bool>,
+        has_cluster: Arc<SetOnce<()>>,
         timeout: Duration,
         limits: (usize, usize),
         seed: Option<u64>,
@@ -227,8 +227,9 @@ impl ClusterState {
     /// Waits until the node has found its cluster, and has a state of each member that it knows to be live.
     ///
     /// A node finds its cluster through a member that has found it. If there is none, the node founds the cluster
-    /// after it has tried all addresses that it knows, and has waited 4 s for a running cluster to dial it. A node
-    /// that listens only on ephemeral ports does not wait.
+    /// after it has tried all addresses that it knows, and has waited 4 s for a running cluster to dial it, unless
+    /// it listens only on ephemeral ports. A node without seeds waits 7 s with the preset `wan`, and up to two minutes
+    /// for the members in its state directory.
     ///
     /// Later changes may still be on their way. A member that ignores ten requests for its state is logged, and
     /// not waited for any longer. Never returns if the node leaves before that. Cancel-safe.

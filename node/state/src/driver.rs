@@ -22,7 +22,7 @@ use rumormill_protocol::{ErrorKind, Protocols, ServeError};
 use rumormill_transport_api::NodeId;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, watch},
+    sync::{Notify, SetOnce, watch},
     task::{JoinHandle, JoinSet},
     time::{Instant, sleep_until},
 };
@@ -59,7 +59,7 @@ pub(crate) struct Driver {
     pub(crate) key_watches: Mutex<KeyWatches>,
     values: Mutex<Vec<Weak<dyn Flush>>>,
     /// Whether the node has found or founded its cluster.
-    pub(crate) has_cluster: watch::Receiver<bool>,
+    pub(crate) has_cluster: Arc<SetOnce<()>>,
     pub(crate) started: Instant,
     view_changes: AtomicU64,
     /// Whether the node has announced the drain of its leave, which no change takes back.
@@ -114,7 +114,7 @@ impl Driver {
         endpoint: &Arc<Endpoint>,
         gossip: &Gossip,
         protocols: &Protocols,
-        has_cluster: watch::Receiver<bool>,
+        has_cluster: Arc<SetOnce<()>>,
         timeout: Duration,
         (max_local, max_total): (usize, usize),
         rng: StdRng,
@@ -256,9 +256,8 @@ impl Driver {
     pub(crate) async fn synced(&self) -> bool {
         self.view();
         let has_cluster = || {
-            let cannot_join = self.has_cluster.has_changed().is_err() || self.has_ended();
-            let has_cluster = *self.has_cluster.borrow();
-            (has_cluster || cannot_join).then_some(has_cluster)
+            let has_cluster = self.has_cluster.initialized();
+            (has_cluster || self.has_ended()).then_some(has_cluster)
         };
         self.changed.until(has_cluster).await && self.has_states().await
     }
@@ -396,7 +395,6 @@ impl Driver {
 
     async fn run(self: Arc<Self>, mut membership: Membership) {
         let mut calls = Calls::new();
-        let mut has_cluster = self.has_cluster.clone();
         let mut is_joining = true;
         loop {
             let is_active = self.locked.lock().is_active;
@@ -409,7 +407,7 @@ impl Driver {
                 changed = membership.others.changed(), if is_active => if changed.is_err() { break },
                 Ok(()) = membership.degraded.changed() => self.with(|_, _| ()),
                 () = self.wake.notified() => (),
-                _ = has_cluster.wait_for(|has_cluster| *has_cluster), if is_active && is_joining => {
+                _ = self.has_cluster.wait(), if is_active && is_joining => {
                     is_joining = false;
                     self.changed.notify();
                 }

@@ -76,7 +76,7 @@ impl Observer {
     /// Whether it is a member that has only just started, or has yet to join its cluster.
     pub(crate) fn is_joiner(&self) -> bool {
         let Self::Member(driver) = self else { return false };
-        driver.started.elapsed() < DEFAULT_SETTLE || !*driver.has_cluster.borrow()
+        driver.started.elapsed() < DEFAULT_SETTLE || !driver.has_cluster.initialized()
     }
 
     /// Waits until its view is complete, as that of a client is from its start. Returns false if it ends first.

@@ -75,6 +75,17 @@ impl Hosts {
         wait_until(members, |all| all.iter().any(|member| member["name"] == name && holds(member)));
     }
 
+    /// Waits until the status of the node on `host` has this text.
+    pub(super) fn wait_for_status(&self, host: usize, text: &str) {
+        wait_until(|| self.try_run(host, "status").1, |status| status.contains(text));
+    }
+
+    /// Waits until a file that a node writes has this text.
+    pub(super) fn wait_for_file(&self, path: &str, text: &str) {
+        let read = || std::fs::read_to_string(self.folder.path().join(path)).unwrap_or_default();
+        wait_until(read, |file| file.contains(text));
+    }
+
     fn command(&self, host: usize, args: &str) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &format!("h{host}"), env!("CARGO_BIN_EXE_rumormill")]);

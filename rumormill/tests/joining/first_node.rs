@@ -1,8 +1,8 @@
 //! The node that names no other one, at its first start and after restarts.
 
 use rumormill::{
-    state::Merge,
-    testing::{EventKind, Transports},
+    state::{Merge, View},
+    testing::{EventKind, Link, Transports},
 };
 use rumormill_testkit::{quick_or_full, rows};
 
@@ -71,10 +71,6 @@ async fn a_seed_with_a_new_key_is_found_however_it_has_ended() {
         let mut seed = first;
         // It is silent while it is down, or its host refuses dials.
         for (is_silent, downtime) in [(true, 0), (false, 0), (true, 1), (true, 20), (false, 100)] {
-            // Without a stream, only a probe shows the crash, and that can take longer than the seed waits.
-            if transports == Transports::Datagram && downtime < 20 {
-                continue;
-            }
             pause(20 * SECOND).await;
             let hosts = || (1..size).map(|number| format!("n{number}"));
             if is_silent {
@@ -87,6 +83,63 @@ async fn a_seed_with_a_new_key_is_found_however_it_has_ended() {
             let case = format!("{transports:?}, {size} nodes, {is_silent}, {downtime} s");
             assert!(size_when_synced(&seed).await >= size, "{case}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crashed_first_node_is_found_within_the_faults_and_round_trips_of_its_preset() {
+    use Transports::{Both, Datagram, Stream};
+    let quick = [
+        (Preset::Lan, Datagram, 250, 2),
+        (Preset::Lan, Stream, 400, 12),
+        (Preset::Wan, Datagram, 2000, 3),
+    ];
+    let others = [
+        (Preset::Lan, Datagram, 2, 20),
+        (Preset::Lan, Both, 400, 2),
+        (Preset::Wan, Stream, 2000, 2),
+    ];
+    for (preset, transports, round_trip, size) in rows(quick, others) {
+        let cluster = Cluster::new(shifted(7)).with_transports(transports);
+        let latency = Duration::from_millis(round_trip / 2);
+        cluster.network().set_default_link(Link { latency, ..Link::default() });
+        cluster.network().set_retransmission_backoff(true);
+        let start =
+            |name: &str, seeds| builder(&cluster, name, &[]).preset(preset).join_all(seeds).start();
+        let mut first = start("first", Vec::new()).await.unwrap();
+        let mut members = Vec::new();
+        for number in 1..size {
+            members.push(start(&format!("n{number}"), first.addresses().to_vec()).await.unwrap());
+        }
+        for late in [0, 1700, 2800, 3000].map(Duration::from_millis) {
+            for member in &members {
+                let is_whole = |view: &View| view.len() == size && view.get(first.id()).is_some();
+                timeout(400 * SECOND, member.state().wait_for(is_whole)).await.unwrap();
+            }
+            pause(10 * SECOND + late / 7).await;
+            // Its host goes away without closing a conn, and is back only some time after the start.
+            cluster.partition(&["first"]);
+            first.crash().await;
+            first = start("first", Vec::new()).await.unwrap();
+            pause(late).await;
+            cluster.heal();
+            let case = format!("{preset:?}, {transports:?}, {round_trip} ms, {late:?} late");
+            assert!(size_when_synced(&first).await >= size, "{case}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_node_without_seeds_waits_longer_with_the_preset_wan() {
+    for (seeds, seconds) in [(&["a", "b"][..], 4), (&["a"], 7)] {
+        let cluster = Cluster::new(shifted(8));
+        let start = |name| builder(&cluster, name, seeds).preset(Preset::Wan).start();
+        let began = Instant::now();
+        let nodes = [start("a").await.unwrap(), start("b").await.unwrap()];
+        // A call that is made right at the start still has time for its reply.
+        add_to_all(&nodes.each_ref().map(hold_counters)[0], 1).await;
+        assert!(began.elapsed() >= seconds * SECOND, "{seeds:?}");
+        assert!(began.elapsed() < (seconds + 3) * SECOND, "{seeds:?}: {:?}", began.elapsed());
     }
 }
 

@@ -149,3 +149,35 @@ async fn a_node_that_reaches_only_its_own_address_founds_no_cluster() {
     cluster.heal();
     assert_eq!(size_when_synced(&node).await, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_in_a_crash_loop_does_not_keep_a_new_cluster_from_serving() {
+    use Transports::{Both, Datagram};
+    let quick = [(Preset::Lan, Both, 3000), (Preset::Wan, Datagram, 3000)];
+    let others =
+        [(Preset::Lan, Datagram, 3500), (Preset::Lan, Both, 300), (Preset::Wan, Both, 1500)];
+    for (preset, transports, uptime) in rows(quick, others) {
+        let cluster = Cluster::new(shifted(7)).with_transports(transports);
+        let scheme = if transports == Datagram { "mem+udp" } else { "mem" };
+        let start = async |name| {
+            let seeds = ["a", "b", "c"].map(|seed| format!("{scheme}://{seed}:1"));
+            builder(&cluster, name, &[]).preset(preset).join_all(seeds).start().await.unwrap()
+        };
+        let healthy = [start("a").await, start("b").await];
+        let counters = healthy.each_ref().map(hold_counters);
+        let crash_loop = async {
+            loop {
+                let node = start("c").await;
+                pause(Duration::from_millis(uptime)).await;
+                node.crash().await;
+                pause(SECOND / 10).await;
+            }
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = counters[0].call("key", Add(1)).timeout(15 * SECOND).into_future() => reply,
+            never = crash_loop => never,
+        };
+        assert!(reply.is_ok(), "{preset:?}, {transports:?}, {uptime} ms: {reply:?}");
+    }
+}

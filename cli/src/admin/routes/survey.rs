@@ -244,7 +244,7 @@ async fn settled_status(client: &Client) -> Result<Status> {
     }
 }
 
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(8);
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 /// The members that are tested or asked at a time. The admin API runs 16 such requests.
 const MAX_REQUESTS: usize = 12;

@@ -74,7 +74,7 @@ impl MemberWatch {
     async fn next_view(&self) -> Option<View> {
         let Self { members, selector, discovery_end, .. } = self;
         let Some(working) = &self.working else {
-            return Some(members.cluster_view(selector, *discovery_end).await);
+            return Some(members.view().await);
         };
         let has_changed = |view: &View| !are_listed_alike(&view.working(selector), working);
         let changed = members.state.wait_for(has_changed);

@@ -3,25 +3,20 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
-use rumormill_node::REMEMBERED;
 use rumormill_state::{ClusterState, Member, Selector, View};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info};
 
-use crate::{
-    admin::response::HttpError,
-    node::{Node, WeakNode},
-};
+use crate::{admin::response::HttpError, node::Node};
 
 /// The members of a node, once they are complete. It does not keep the node running.
 pub(super) struct SyncedMembers {
     pub(super) state: ClusterState,
-    node: WeakNode,
 }
 
 impl SyncedMembers {
     pub(super) fn of(node: &Node) -> Self {
-        Self { state: node.state().clone(), node: node.downgrade() }
+        Self { state: node.state().clone() }
     }
 
     /// Returns the live members, once the node has its cluster and their tags. Never returns if the node leaves
@@ -38,20 +33,6 @@ impl SyncedMembers {
                 return view;
             }
         }
-    }
-
-    /// As [`view`](Self::view), but a node that misses members that it remembers [waits for its cluster](Self::wait_for_cluster)
-    /// first. Its network may not be up yet, and a list without them would be acted on. Cancel-safe.
-    pub(super) async fn cluster_view(&self, selector: &Selector, until: Instant) -> View {
-        // By then, the node has read which members it remembers.
-        self.view().await;
-        let remembered = self.node.upgrade().map_or(0, |node| remembered_addrs(&node));
-        tokio::select! {
-            biased;
-            _ = self.state.wait_for(|view| view.len() > remembered) => (),
-            () = self.wait_for_cluster(selector, until) => (),
-        }
-        self.view().await
     }
 
     /// Waits while the node [is alone](is_alone). Cancel-safe.
@@ -128,12 +109,8 @@ fn has_other(view: &View, selector: &Selector) -> bool {
     view.iter().any(|member| !member.is_local() && member.matches(selector))
 }
 
-fn remembered_addrs(node: &Node) -> usize {
-    node.operator().sources().iter().find(|it| *it.source == *REMEMBERED).map_or(0, |it| it.found)
-}
-
-/// How long after its start a node may be [alone](is_alone). Its network may come up late, and members of 0.13
-/// dial a missing seed only every 5 s.
+/// How long after its start a node may be [alone](is_alone). After all hosts have restarted, the members that
+/// a list should have may start later than this node.
 pub(super) const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a request waits for the states of members. A node fetches them only from their first use on.
 pub(super) const SYNC_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,7 +5,10 @@ use std::{net::IpAddr, sync::Arc};
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::sync::watch;
 
-use super::advertise::is_loopback;
+use super::{
+    advertise::{self, is_loopback},
+    interfaces,
+};
 
 /// Finds out which addresses lead to this node, which changes with the machine's interfaces.
 #[derive(Clone, Debug)]
@@ -27,8 +30,7 @@ pub(crate) struct OwnAddresses {
 impl OwnAddressReader {
     /// Reads the addresses that this node has now.
     pub(crate) fn read(&self) -> OwnAddresses {
-        let has_ip = |addr| matches!(HostPort::parse(addr), Ok(HostPort::Socket(_)));
-        let interfaces = if self.bound.iter().any(has_ip) {
+        let interfaces = if self.bound.iter().any(|addr| ip_of(addr).is_some()) {
             if_addrs::get_if_addrs().unwrap_or_default()
         } else {
             Vec::new()
@@ -38,6 +40,18 @@ impl OwnAddressReader {
             advertised: self.advertised.borrow().clone(),
             ips: interfaces.iter().map(if_addrs::Interface::ip).collect(),
         }
+    }
+
+    /// Whether the node listens for other machines, and this machine has no connected interface for that.
+    pub(crate) fn is_offline(&self) -> bool {
+        let mut ips = self.bound.iter().filter_map(ip_of).filter(|ip| !ip.is_loopback()).peekable();
+        let Some(connected) = ips.peek().and_then(|_| interfaces::read().ok()) else {
+            return false;
+        };
+        let leads_out = !advertise::external(&connected).is_empty();
+        !ips.any(|ip| {
+            (ip.is_unspecified() && leads_out) || connected.iter().any(|address| address.ip == ip)
+        })
     }
 
     /// Whether `addr` seems to name this node, although a dial of it may not arrive here. Many systems resolve their
@@ -62,6 +76,11 @@ impl OwnAddresses {
         let is_same = |own: &Addr| own.for_peers() == plain;
         let mut all = self.bound.iter().chain(&self.advertised);
         all.any(|own| is_same(own) || self.is_accepted(own, addr))
+    }
+
+    /// Whether a dial of `addr` stays on this machine.
+    pub(crate) fn is_on_this_machine(&self, addr: &Addr) -> bool {
+        ip_of(addr).is_some_and(|ip| ip.is_loopback() || self.ips.contains(&ip))
     }
 
     /// Whether `addr` would lead to this node if it listened at the other family of IP addresses, too.
@@ -92,6 +111,13 @@ impl OwnAddresses {
             && own_socket.port() == socket.port()
             && (socket.ip().is_loopback() || self.ips.contains(&socket.ip()));
         is_here.then(|| (own_socket.ip(), socket.ip()))
+    }
+}
+
+fn ip_of(addr: &Addr) -> Option<IpAddr> {
+    match HostPort::parse(addr) {
+        Ok(HostPort::Socket(socket)) => Some(socket.ip()),
+        _ => None,
     }
 }
 

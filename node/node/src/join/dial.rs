@@ -4,7 +4,10 @@
 //! the same port is tried with `tcp`, if the dial policy allows that. It comes first, so that a node that starts
 //! between the two dials causes no warning. The connection is closed at once: the operator has not chosen it.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use rumormill_endpoint::Error;
 use rumormill_transport_api::{
@@ -19,14 +22,19 @@ use super::{
 };
 
 /// The attempts that are under way.
-pub(super) type Joining = JoinSet<Attempt>;
+pub(super) type Joining = JoinSet<Option<Attempt>>;
 
 /// An address, and the node that was joined there.
 type Attempt = (Addr, Result<NodeId, Reason>);
 
 impl JoinLoop {
-    /// Returns an attempt to join at `addr`, for a [`Joining`].
-    pub(super) fn attempt(&self, addr: Addr) -> impl Future<Output = Attempt> + use<> {
+    /// Returns an attempt to join at `addr`, for a [`Joining`]. It ends with `None` if another one that shares
+    /// `has_winner` is answered first.
+    pub(super) fn attempt(
+        &self,
+        addr: Addr,
+        has_winner: Arc<AtomicBool>,
+    ) -> impl Future<Output = Option<Attempt>> + use<> {
         let endpoint = self.endpoint.clone();
         let gossip = self.gossip.clone();
         let search = self.search.clone();
@@ -34,7 +42,7 @@ impl JoinLoop {
         let tries_tcp = self.status.was_unanswered(&addr);
         async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
-            let joined = match endpoint.connect_once(&addr).await {
+            let joined = match endpoint.connect_first(&addr, &has_winner).await? {
                 // It would send no members, and its successor may be listening long before the join times out.
                 Ok(node) if endpoint.named_sender(node).is_ok_and(|peer| peer.has_left()) => {
                     Err(Reason::Leaving)
@@ -49,7 +57,7 @@ impl JoinLoop {
                 }
                 Err(error) => Err(Reason::Join(error.into())),
             };
-            (addr, joined)
+            Some((addr, joined))
         }
     }
 }

@@ -175,4 +175,4 @@ impl Drop for Gains {
 }
 
 /// The name of the source of the members in the state directory.
-pub const REMEMBERED: &str = "remembered";
+const REMEMBERED: &str = "remembered";

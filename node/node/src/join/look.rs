@@ -2,31 +2,41 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
 use rand::{RngExt, seq::SliceRandom};
 use rumormill_gossip::{MemberInfo, MemberStatus};
 use rumormill_transport_api::{Addr, NodeId};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout_at},
+};
 use tracing::debug;
 
 use super::{
-    JoinLoop, MAX_CONCURRENT_JOINS, dial::Joining, is_advertised, source_task::Answer,
-    turns::next_turn,
+    JoinLoop, MAX_CONCURRENT_JOINS,
+    dial::Joining,
+    is_advertised,
+    source_task::Answer,
+    turns::{any_turn, is_own_turn},
 };
 use crate::member_lookup::{find, member_ids};
 
 /// What a node keeps from one look to the next.
 pub(super) struct Looks {
     /// What each address to join stands for.
-    resolved: BTreeMap<Addr, Vec<Addr>>,
+    pub(super) resolved: BTreeMap<Addr, Vec<Addr>>,
     /// When the names and the sources are asked again, even if no seed is missing.
     next_refresh: Instant,
     turns: u32,
-    /// The dials that are under way. A silent address must not delay the next look.
+    /// The dials that are under way. An address may have several, since an old one repeats its packets only rarely.
     joining: Joining,
-    dialling: BTreeSet<Addr>,
+    /// Whether one of the dials of an address was answered. Each of them holds that flag.
+    races: BTreeMap<Addr, Arc<AtomicBool>>,
+    /// The questions which node is at a [balanced](super::balanced) address.
+    pub(super) samples: JoinSet<(Addr, Option<NodeId>)>,
 }
 
 impl Looks {
@@ -36,14 +46,14 @@ impl Looks {
             next_refresh: Instant::now() + REFRESH_INTERVAL,
             turns: 0,
             joining: Joining::new(),
-            dialling: BTreeSet::new(),
+            races: BTreeMap::new(),
+            samples: JoinSet::new(),
         }
     }
 
-    /// Ends the dials, since a round makes them all.
-    pub(super) fn stop_dialling(&mut self) {
-        self.joining = Joining::new();
-        self.dialling.clear();
+    /// Returns the addresses to join, with those of their names.
+    pub(super) fn seeds(&self) -> impl Iterator<Item = &Addr> {
+        self.resolved.values().flatten()
     }
 }
 
@@ -58,12 +68,19 @@ impl JoinLoop {
             tokio::select! {
                 biased;
                 // An error is a panic, or the end of the runtime.
-                Some(Ok((addr, joined))) = self.looks.joining.join_next() => {
-                    self.looks.dialling.remove(&addr);
+                Some(ended) = self.looks.joining.join_next() => if let Ok(Some((addr, joined))) = ended {
                     self.record(&addr, joined);
                     self.status.log_failures(&self.gossip.members());
+                },
+                Some(Ok((addr, node))) = self.looks.samples.join_next() => if let Some(node) = node {
+                    self.on_sampled(&addr, node);
+                },
+                turn = any_turn(&self.endpoint) => {
+                    self.watch_seed(turn);
+                    if is_own_turn(turn, &self.endpoint, &self.gossip) {
+                        self.take_turn(addrs, has_rounds).await;
+                    }
                 }
-                () = next_turn(&self.endpoint, &self.gossip) => self.take_turn(addrs, has_rounds).await,
                 () = self.gains.next() => return,
             }
         }
@@ -104,8 +121,10 @@ impl JoinLoop {
             self.refresh(addrs).await;
         }
         let members = self.present_members();
-        self.dial_some(self.missing_seeds(&members), MAX_SEEDS);
-        self.dial_some(self.unknown_of_sources(is_thorough, &members), 1);
+        self.dial_missing_seeds(&members);
+        let has_remembered = is_thorough || !self.search.has_cluster();
+        self.dial_some(self.unknown_of_sources(has_remembered, &members), 1);
+        self.sample_balanced(&members);
         if is_due {
             self.forget_unlisted();
         }
@@ -113,7 +132,7 @@ impl JoinLoop {
 
     /// Returns the members, without those that are suspected and silent. Such a seed may have restarted with a new
     /// key, and would not wait until its former self is reported failed.
-    fn present_members(&self) -> Vec<MemberInfo> {
+    pub(super) fn present_members(&self) -> Vec<MemberInfo> {
         let is_heard = |member: &MemberInfo| {
             let silence = self.endpoint.peer_status(member.node).and_then(|it| it.last_heard);
             silence.is_some_and(|silence| silence < MIN_SILENCE)
@@ -123,24 +142,33 @@ impl JoinLoop {
         members
     }
 
+    /// Starts to dial some seeds at which none of these members is.
+    pub(super) fn dial_missing_seeds(&mut self, members: &[MemberInfo]) {
+        self.dial_some(self.missing_seeds(members), MAX_SEEDS);
+    }
+
     /// Starts to dial up to `count` random ones of these addresses.
     fn dial_some(&mut self, mut addrs: Vec<Addr>, count: usize) {
-        addrs.retain(|addr| !self.looks.dialling.contains(addr));
         addrs.shuffle(&mut self.rng);
+        self.looks.races.retain(|_, has_winner| Arc::strong_count(has_winner) > 1);
         for addr in addrs.into_iter().take(count) {
-            if self.looks.dialling.len() < MAX_CONCURRENT_JOINS
-                && self.looks.dialling.insert(addr.clone())
-            {
-                debug!(%addr, "no live member is known at this address; dialling it");
-                let attempt = self.attempt(addr);
-                self.looks.joining.spawn(attempt);
-            }
+            let has_winner = self.looks.races.entry(addr.clone()).or_default().clone();
+            self.dial(addr, has_winner);
+        }
+    }
+
+    /// Starts to join at an address, unless too many dials are under way.
+    pub(super) fn dial(&mut self, addr: Addr, has_winner: Arc<AtomicBool>) {
+        if self.looks.joining.len() < MAX_DIALS {
+            debug!(%addr, "a node that is no live member may be at this address; dialling it");
+            let attempt = self.attempt(addr, has_winner);
+            self.looks.joining.spawn(attempt);
         }
     }
 
     /// Returns the addresses to join that may lead to a node that is no live member.
     fn missing_seeds(&self, members: &[MemberInfo]) -> Vec<Addr> {
-        self.unknown(self.looks.resolved.values().flatten().cloned().collect(), members)
+        self.unknown(self.looks.seeds().cloned().collect(), members)
     }
 
     /// Returns the addresses of the sources that may lead to a node that is no live member.
@@ -152,19 +180,22 @@ impl JoinLoop {
 
     fn unknown(&self, mut addrs: Vec<Addr>, members: &[MemberInfo]) -> Vec<Addr> {
         addrs.retain(|addr| self.may_lead_elsewhere(addr, members));
+        self.remove_own(&mut addrs);
+        addrs
+    }
+
+    pub(super) fn remove_own(&self, addrs: &mut Vec<Addr>) {
         if !addrs.is_empty() {
             let own_addresses = self.own_addrs.read();
             addrs.retain(|addr| !own_addresses.contains(addr));
         }
-        addrs
     }
 
     /// Forgets which nodes were reached at addresses that no name and no source lists any more.
     fn forget_unlisted(&mut self) {
         let answers = self.discovery.answers();
         let of_sources = answers.iter().flat_map(|it| it.candidates.iter()).map(|it| &it.addr);
-        let listed: BTreeSet<_> =
-            self.looks.resolved.values().flatten().chain(of_sources).collect();
+        let listed: BTreeSet<_> = self.looks.seeds().chain(of_sources).collect();
         self.last_reached.retain(|addr, _| listed.contains(addr));
     }
 
@@ -176,7 +207,13 @@ impl JoinLoop {
             node == self.endpoint.node() || find(members, node).is_some_and(counts)
         };
         let unknown = answer.candidates.iter().filter(|it| !it.node.is_some_and(is_known));
-        unknown.map(|candidate| candidate.addr.clone()).collect()
+        let addrs = unknown.map(|candidate| candidate.addr.clone());
+        // Members have chosen these names.
+        if answer.is_remembered && !self.discovery.screen.policy.names {
+            addrs.map(Addr::pinned).collect()
+        } else {
+            addrs.collect()
+        }
     }
 
     /// Updates what each address stands for. A name keeps its last result while its look-up is slow or
@@ -195,7 +232,7 @@ impl JoinLoop {
     }
 
     /// Whether `addr` may lead to a node that is no live member.
-    fn may_lead_elsewhere(&self, addr: &Addr, members: &[MemberInfo]) -> bool {
+    pub(super) fn may_lead_elsewhere(&self, addr: &Addr, members: &[MemberInfo]) -> bool {
         let is_live = |node: &NodeId| {
             *node == self.endpoint.node()
                 || members.iter().any(|member| member.node == *node && member.standing.is_live())
@@ -208,6 +245,8 @@ impl JoinLoop {
 const LOOKERS: f64 = 8.0;
 /// The missing seeds that are dialled in one turn. One that is gone for good must not hide one that has restarted.
 const MAX_SEEDS: usize = 3;
+/// The dials that are under way; beyond it, a turn starts none. Silent addresses reach it only with long timeouts.
+const MAX_DIALS: usize = 64;
 /// A node that has never joined looks in one of so many turns, which is every 2 s.
 const UNJOINED_TURNS: u32 = 4;
 /// How long a suspected member has to be silent before its address is dialled. A slow one is spared the handshakes.

@@ -3,6 +3,8 @@
 //!
 //! A member that has gone stays for a while. Otherwise the last nodes of a cluster that shuts down would
 //! remember only each other. One that an operator has had forgotten or removed goes at once.
+//!
+//! A comment behind its addresses marks a member that has left in order. It is still dialled, but not waited for.
 
 use std::{
     collections::BTreeMap,
@@ -17,17 +19,23 @@ use rand::seq::SliceRandom;
 use rumormill_discovery::{
     AnySource, Candidate, Error, MAX_LIST_BYTES, Source, Template, parse_list,
 };
-use rumormill_gossip::Gossip;
+use rumormill_gossip::{Event, Gossip, MemberInfo, MemberStatus};
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{Addr, NodeId, with_causes};
 use tokio::{
-    sync::{Notify, OnceCell, broadcast::error::RecvError},
+    sync::{
+        Notify, OnceCell,
+        broadcast::{self, error::RecvError},
+    },
     task::spawn_blocking,
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::screen::Screen;
-use crate::tickets::{StateDir, replace_file};
+use super::{Discovery, JoinStatus, screen::Screen};
+use crate::{
+    addresses::OwnAddressReader,
+    tickets::{StateDir, replace_file},
+};
 
 /// Returns the source of the members that are remembered in `dir`, and the task that writes them.
 pub(super) fn open(
@@ -42,7 +50,41 @@ pub(super) fn open(
 
 /// Reads the members that are remembered in `dir`. The source reports a file that is damaged.
 pub(crate) fn saved_members(dir: &Path) -> Vec<Candidate> {
-    Members::of(read(&dir.join(FILE)).unwrap_or_else(|error| error.found().into())).candidates()
+    read(&dir.join(FILE)).0.candidates()
+}
+
+/// The members of the node's last run, as the file had them at the start.
+#[derive(Default)]
+pub(super) struct LastMembers(Members);
+
+impl LastMembers {
+    pub(super) fn read(dir: Option<&Path>) -> Self {
+        dir.map_or_else(Self::default, |dir| Self(read(&dir.join(FILE)).0))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.0.is_empty()
+    }
+
+    /// Counts those that may still be running: they have not left, and no dial has shown that they are gone.
+    pub(super) fn count_silent(&self, discovery: &Discovery, status: &JoinStatus) -> usize {
+        let own_addrs = discovery.screen.own_addrs.as_ref().filter(|_| !self.is_empty());
+        let Some(own) = own_addrs.map(OwnAddressReader::read) else { return 0 };
+        // Names are dialled at the addresses that the source has found for them.
+        let resolved = discovery.answers().into_iter().find(|answer| answer.is_remembered);
+        let resolved = resolved.unwrap_or_default().candidates;
+        let is_gone = |node: NodeId, entry: &Entry| {
+            // Docker gives many hosts the same address, so this machine answers only for a member without another.
+            let is_local = entry.addrs.iter().all(|addr| own.is_on_this_machine(addr));
+            let of_member = resolved.iter().filter(|candidate| candidate.node == Some(node));
+            let mut addrs = of_member.map(|candidate| &candidate.addr);
+            addrs.any(|addr| {
+                (is_local || !own.is_on_this_machine(addr))
+                    && (own.contains(addr) || status.has_answered(addr))
+            })
+        };
+        self.0.0.iter().filter(|(node, entry)| !entry.has_left && !is_gone(**node, entry)).count()
+    }
 }
 
 impl StateDir {
@@ -75,6 +117,7 @@ struct Members(BTreeMap<NodeId, Entry>);
 struct Entry {
     addrs: Vec<Addr>,
     gone_since: Option<Instant>,
+    has_left: bool,
 }
 
 impl Source for Remembered {
@@ -96,41 +139,41 @@ impl Store {
         let read = async || {
             let path = self.path.clone();
             let read = spawn_blocking(move || read(&path)).await;
-            let (found, problem) = match read.unwrap_or_else(|_| Ok(Vec::new())) {
-                Ok(found) => (found, None),
-                Err(error) => {
-                    let problem =
-                        format!("{}: {error}; the file may be deleted", self.path.display());
-                    (error.found().into(), Some(problem))
-                }
-            };
-            Mutex::new(State { members: Members::of(found), problem })
+            let (members, error) = read.unwrap_or_default();
+            let path = self.path.display();
+            let problem = error.map(|error| format!("{path}: {error}; the file may be deleted"));
+            Mutex::new(State { members, problem })
         };
         self.state.get_or_init(read).await
     }
 
-    /// Writes the file when the members have changed it: at once at first and after a removal, and otherwise
-    /// once a minute at most.
+    /// Writes the file when the members have changed it: at once at first, after a removal and when it matters for
+    /// the wait of the next start, and otherwise once a minute at most.
     async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
         let mut events = gossip.events();
+        let mut urgent_events = gossip.events();
         let mut removals = gossip.removals().subscribe();
         let state = self.state().await;
-        let mut written = state.lock().members.candidates();
+        let mut written = state.lock().members.text();
         let mut debt_until = Instant::now();
         loop {
             let live = gossip.live_members();
             let mut pause = MIN_PAUSE + PAUSE_PER_MEMBER.saturating_mul(live.len() as u32);
             let live = live.into_iter().map(|member| (member.node, member.addresses)).collect();
             state.lock().members.update(live, |addr| screen.may_allow(addr), Instant::now());
-            let candidates = state.lock().members.candidates();
-            if candidates != written {
-                let problem = self.write(&candidates).await.err();
+            gossip.read_members(|all| state.lock().members.note_leaves(all));
+            let text = state.lock().members.text();
+            if text != written {
+                let problem = self.write(text.clone()).await.err();
                 if problem.is_none() {
-                    written = candidates;
+                    written = text;
                 }
                 state.lock().problem = problem;
-                debt_until = debt_until.max(Instant::now()) + WRITE_INTERVAL;
-                let debt = debt_until.saturating_duration_since(Instant::now());
+                // Urgent writes do not wait, and must not delay later ones for more than an interval.
+                let now = Instant::now();
+                debt_until =
+                    debt_until.clamp(now, now + WRITE_INTERVAL * WRITE_BURST) + WRITE_INTERVAL;
+                let debt = debt_until - now;
                 pause = pause.max(debt.saturating_sub(WRITE_INTERVAL * WRITE_BURST));
             }
             let earliest = Instant::now() + pause;
@@ -144,6 +187,7 @@ impl Store {
                     state.lock().members.0.remove(&node);
                     self.shrunk.notify_one();
                 }
+                true = next_urgent(&mut urgent_events, state) => (),
                 event = next_event => if matches!(event, Ok(Err(RecvError::Closed))) { return },
             }
             // The members that are read next include all events so far.
@@ -151,10 +195,8 @@ impl Store {
         }
     }
 
-    async fn write(&self, candidates: &[Candidate]) -> Result<(), String> {
-        let lines = candidates.iter().map(|candidate| format!("{candidate}\n"));
-        let (path, text): (_, String) =
-            (self.path.clone(), [HEAD.into()].into_iter().chain(lines).collect());
+    async fn write(&self, text: String) -> Result<(), String> {
+        let path = self.path.clone();
         match spawn_blocking(move || replace_file(&path, text.as_bytes())).await {
             Ok(Err(error)) => Err(with_causes(&error) + "; check the disk and the permissions"),
             Ok(Ok(())) | Err(_) => Ok(()),
@@ -162,26 +204,74 @@ impl Store {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<Candidate>, Error> {
-    let mut bytes = Vec::new();
-    let limit = MAX_LIST_BYTES as u64 + 1;
-    match File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Error::failed(error.to_string()))
+/// Waits for an event that changes which members the next start waits for. Returns false when membership ends.
+/// Cancel-safe.
+async fn next_urgent(events: &mut broadcast::Receiver<Event>, state: &Mutex<State>) -> bool {
+    loop {
+        let event = events.recv().await;
+        let members = &state.lock().members.0;
+        let is_urgent = match event {
+            Ok(Event::Left(node)) => members.get(&node).is_some_and(|entry| !entry.has_left),
+            // It may be one of those that have left, with a new key.
+            Ok(Event::Joined(_) | Event::Returned(_)) => members.values().any(|it| it.has_left),
+            Ok(_) => false,
+            Err(error) => return error != RecvError::Closed,
+        };
+        if is_urgent {
+            return true;
         }
-        _ => parse_list(&bytes, &Template::default()),
     }
 }
 
+/// Returns the members of a file, as far as it can be read, and what is wrong with it.
+fn read(path: &Path) -> (Members, Option<Error>) {
+    let mut bytes = Vec::new();
+    let limit = MAX_LIST_BYTES as u64 + 1;
+    if let Err(error) = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return (Members::default(), Some(Error::failed(error.to_string())));
+    }
+    let (mut members, error) = match parse_list(&bytes, &Template::default()) {
+        Ok(found) => (Members::of(&found), None),
+        Err(error) => (Members::of(error.found()), Some(error)),
+    };
+    for line in String::from_utf8_lossy(&bytes).lines() {
+        let node = line.strip_suffix(LEFT).and_then(|rest| rest.rsplit(' ').next()?.parse().ok());
+        if let Some(entry) = node.and_then(|node: NodeId| members.0.get_mut(&node)) {
+            entry.has_left = true;
+        }
+    }
+    (members, error)
+}
+
 impl Members {
-    fn of(candidates: Vec<Candidate>) -> Self {
+    fn of(candidates: &[Candidate]) -> Self {
         let mut members = BTreeMap::<_, Entry>::new();
-        for candidate in candidates.into_iter().take(MAX_MEMBERS * MAX_ADDRS) {
+        for candidate in candidates.iter().take(MAX_MEMBERS * MAX_ADDRS) {
             if let Some(node) = candidate.node {
-                members.entry(node).or_default().addrs.push(candidate.addr);
+                members.entry(node).or_default().addrs.push(candidate.addr.clone());
             }
         }
         Self(members.into_iter().take(MAX_MEMBERS).collect())
+    }
+
+    /// Returns the content of the file.
+    fn text(&self) -> String {
+        let line = |candidate: &Candidate| {
+            let has_left = candidate.node.is_some_and(|node| self.0[&node].has_left);
+            format!("{candidate}{}\n", if has_left { LEFT } else { "" })
+        };
+        HEAD.to_owned() + &self.candidates().iter().map(line).collect::<String>()
+    }
+
+    /// Takes over which members have left. After a restart, gossip no longer lists those of the last run.
+    fn note_leaves(&mut self, listed: &[MemberInfo]) {
+        for member in listed {
+            if let Some(entry) = self.0.get_mut(&member.node) {
+                entry.has_left = member.status() == MemberStatus::Left;
+            }
+        }
     }
 
     fn candidates(&self) -> Vec<Candidate> {
@@ -205,7 +295,7 @@ impl Members {
         live.sort_by_key(|(node, _)| !self.0.contains_key(node));
         let entries = live.into_iter().filter_map(|(node, addrs)| {
             let addrs: Vec<_> = addrs.into_iter().filter(&may_dial).take(MAX_ADDRS).collect();
-            (!addrs.is_empty()).then_some((node, Entry { addrs, gone_since: None }))
+            (!addrs.is_empty()).then_some((node, Entry { addrs, ..Entry::default() }))
         });
         let former = std::mem::replace(&mut self.0, entries.take(MAX_MEMBERS).collect());
         for (node, mut entry) in former {
@@ -219,6 +309,7 @@ impl Members {
 
 const FILE: &str = "members";
 const HEAD: &str = "# Members that this node dials at its next start. The node writes this file.\n";
+const LEFT: &str = " # left";
 const MAX_MEMBERS: usize = 32;
 /// The addresses of one member that are kept, the best first.
 const MAX_ADDRS: usize = 3;

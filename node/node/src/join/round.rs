@@ -1,6 +1,9 @@
 //! One round of joining: looks up all names, asks all sources, and dials several addresses at once as they become known.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use rand::{Rng, seq::SliceRandom};
 use rumormill_gossip::MemberInfo;
@@ -9,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     JoinLoop, JoinOutcome, MAX_CONCURRENT_JOINS, RETRY, dial::Joining, is_advertised, is_alone,
+    turns::next_turn,
 };
 
 /// The state of a round.
@@ -47,6 +51,7 @@ impl JoinLoop {
         let mut round = Round::default();
         for addr in addrs {
             if !self.lookups.start(addr) {
+                self.looks.resolved.insert(addr.clone(), vec![addr.clone()]);
                 let others = self.without_own(&mut round, vec![addr.clone()]);
                 others.into_iter().for_each(|addr| round.order.add_written(addr));
             }
@@ -59,17 +64,22 @@ impl JoinLoop {
                 self.status.log_failures(&self.gossip.members());
                 return round.outcome();
             }
+            // The dial of a silent seed takes longer than that seed waits to be found after its restart.
+            let takes_turns = self.status.has_joined() && !round.joining.is_empty();
             let retry_at = Instant::now() + RETRY.wait(round.retries + 1, &mut self.rng);
             tokio::select! {
                 biased;
                 (addr, found) = self.lookups.next() => self.on_lookup(&mut round, addr, found),
                 () = self.gains.next_answer() => self.on_answers(&mut round),
                 // An error here is a panic, or the end of the runtime.
-                Some(ended) = round.joining.join_next() => if let Ok((addr, joined)) = ended {
+                Some(ended) = round.joining.join_next() => if let Ok(Some((addr, joined))) = ended {
                     let outcome = self.record(&addr, joined);
                     round.record(addr, outcome);
                 },
                 () = sleep_until(retry_at), if round.joining.is_empty() => self.retry(&mut round),
+                () = next_turn(&self.endpoint, &self.gossip), if takes_turns && !self.status.was_refused() => {
+                    self.dial_missing_seeds(&self.present_members());
+                }
             }
         }
     }
@@ -77,6 +87,7 @@ impl JoinLoop {
     fn on_lookup(&mut self, round: &mut Round, addr: Addr, found: Option<Vec<Addr>>) {
         match found {
             Some(found) => {
+                self.looks.resolved.insert(addr, found.clone());
                 let others = self.without_own(round, found);
                 round.order.add_resolved(others, &mut self.rng);
             }
@@ -99,12 +110,7 @@ impl JoinLoop {
         for answer in &answers {
             let mut addrs = self.addrs_of(answer, &members);
             if answer.is_remembered {
-                let own = self.own_addrs.read();
-                addrs.retain(|addr| !own.contains(addr));
-                // Members have chosen these names.
-                if !self.discovery.screen.policy.names {
-                    addrs = addrs.into_iter().map(Addr::pinned).collect();
-                }
+                self.remove_own(&mut addrs);
             } else {
                 let has_own =
                     answer.candidates.iter().any(|it| it.node == Some(self.endpoint.node()));
@@ -135,7 +141,7 @@ impl JoinLoop {
         while round.joining.len() < MAX_CONCURRENT_JOINS
             && let Some(addr) = round.order.next(&mut is_known)
         {
-            round.joining.spawn(self.attempt(addr));
+            round.joining.spawn(self.attempt(addr, Arc::default()));
         }
     }
 

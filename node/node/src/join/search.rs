@@ -2,32 +2,37 @@
 //!
 //! To have reached a node proves nothing: nodes that start together reach each other first, and a seed that restarts
 //! is alone until the members dial it. So a node *has its cluster* only through a member that has it, or by founding
-//! it. `rules.rs` decides that, and this file sends and receives the messages.
+//! it. `rules.rs` and `wait.rs` decide that, and this file sends and receives the messages.
 
+mod obstacle;
 mod rules;
+mod wait;
 mod wire;
 
 use std::{sync::Arc, time::Duration};
 
 use rumormill_config::Settings;
-use rumormill_endpoint::{Endpoint, Features};
+use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Gossip, MemberInfo};
 use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, NodeId};
 use tokio::{
-    sync::{Notify, watch},
+    sync::SetOnce,
     time::{Instant, sleep_until},
 };
 use tracing::{debug, info, warn};
 
 pub use self::wire::recode_search_message;
 use self::{
-    rules::{DISCOVERY_WAIT, Member, Obstacle, Rules, Success},
+    obstacle::Obstacle,
+    rules::{Member, Rules},
+    wait::{Signs, Wait},
     wire::Message,
 };
-use super::{Discovery, JoinStatus, saved_members};
+use super::{Discovery, JoinStatus, remembered::LastMembers};
+use crate::addresses::OwnAddressReader;
 
 /// The search of a node for its cluster. It ends once, and never begins again.
 pub(crate) struct ClusterSearch {
@@ -35,11 +40,16 @@ pub(crate) struct ClusterSearch {
     gossip: Arc<Gossip>,
     pub(crate) status: Arc<JoinStatus>,
     discovery: Arc<Discovery>,
-    /// `None` once the node has its cluster.
-    rules: Mutex<Option<Rules>>,
-    has_cluster: watch::Sender<bool>,
-    /// Wakes the waiters in an order that a seed repeats, which `has_cluster` would not.
-    ended: Notify,
+    last_members: LastMembers,
+    state: Mutex<State>,
+    /// Wakes its waiters in an order that a seed repeats, which a `watch` channel would not. It is set under the lock
+    /// of the state.
+    pub(crate) has_cluster: Arc<SetOnce<()>>,
+}
+
+struct State {
+    rules: Rules,
+    wait: Wait,
 }
 
 impl ClusterSearch {
@@ -53,20 +63,23 @@ impl ClusterSearch {
         let screen = &discovery.screen;
         let can_be_found = settings.listen.iter().any(|it| !is_ephemeral(&screen.registry, it));
         let epoch = gossip.watch_records().0.borrow().version.epoch;
-        let mut rules = Rules::new(endpoint.node(), epoch, can_be_found, Instant::now());
-        let remembers_members =
-            || settings.node.state_dir.as_ref().is_some_and(|dir| !saved_members(dir).is_empty());
-        if settings.join.is_empty() && !discovery.is_configured() && !remembers_members() {
-            rules.on_round_ended();
+        let rules = Rules::new(Member { epoch, node: endpoint.node() });
+        let mut wait = Wait::new(can_be_found, settings.gossip.probe_timeout, Instant::now());
+        let last_members = LastMembers::read(settings.node.state_dir.as_deref());
+        if settings.join.is_empty() && !discovery.is_configured() {
+            wait.set_first(Instant::now());
+            if last_members.is_empty() {
+                status.end_round();
+            }
         }
         let search = Arc::new(Self {
             endpoint: endpoint.clone(),
             gossip: gossip.clone(),
             status,
             discovery,
-            rules: Mutex::new(Some(rules)),
-            has_cluster: watch::Sender::new(false),
-            ended: Notify::new(),
+            last_members,
+            state: Mutex::new(State { rules, wait }),
+            has_cluster: Arc::default(),
         });
         // Weak, so that neither keeps the node running.
         let weak = Arc::downgrade(&search);
@@ -80,44 +93,57 @@ impl ClusterSearch {
 
     /// Whether the node has found or founded its cluster.
     pub(crate) fn has_cluster(&self) -> bool {
-        *self.has_cluster.borrow()
+        self.has_cluster.initialized()
     }
 
     /// Waits until the node has found or founded its cluster. Cancel-safe.
     pub(crate) async fn ended(&self) {
-        let ended = self.ended.notified();
-        if !self.has_cluster() {
-            ended.await;
-        }
+        self.has_cluster.wait().await;
+    }
+
+    /// Returns how long to wait for the end of the search. That is enough for a node that founds its cluster.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.state.lock().wait.usual_limit()
     }
 
     /// Says what the node is waiting for; `None` once it has its cluster.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let obstacle = self.rules.lock().as_ref()?.obstacle(Instant::now());
-        let failure = || self.status.last_failure().or_else(|| self.discovery.problem());
-        Some(match obstacle {
-            Obstacle::NoMember => failure().unwrap_or_else(|| obstacle.to_string()),
-            _ => obstacle.to_string(),
-        })
-    }
-
-    pub(crate) fn watch(&self) -> watch::Receiver<bool> {
-        self.has_cluster.subscribe()
+        if self.has_cluster() {
+            return None;
+        }
+        if !self.status.has_joined() {
+            let failure = self.status.last_failure().or_else(|| self.discovery.problem());
+            return Some(failure.unwrap_or_else(|| Obstacle::NoMember.to_string()));
+        }
+        let state = self.state.lock();
+        // Without one, the driver is about to find that the wait is over.
+        let obstacle = self.obstacle_to_founding(&state, Instant::now());
+        Some(obstacle.unwrap_or_else(|| state.wait.end(Signs::default()).1).to_string())
     }
 
     /// Notes that the node has joined a member, or has none to join.
     pub(super) fn on_joined(&self) {
-        self.update(Rules::on_joined);
+        let mut state = self.state.lock();
+        // First, so that a node that has joined a running cluster has that when it is ready.
+        if !self.has_cluster() {
+            state.rules.set_members(self.live_members(), Instant::now());
+            self.try_to_end(&state);
+        }
+        self.status.set_has_joined();
     }
 
-    /// Notes that the node has tried each address.
-    pub(super) fn on_round_ended(&self) {
-        self.update(Rules::on_round_ended);
+    /// Notes that the node has tried each address, and whether it has no seed but itself.
+    pub(super) fn on_round_ended(&self, is_first: bool) {
+        if is_first {
+            self.state.lock().wait.set_first(Instant::now());
+        }
+        self.status.end_round();
+        self.update(|_| ());
     }
 
     /// Asks a node that is being joined, so that a running cluster is found in the time of the join.
     pub(super) fn ask_before_join(&self, node: NodeId) {
-        if !self.has_cluster() && self.has_search(node) {
+        if !self.has_cluster() {
             self.send(node, &Message::Question);
         }
     }
@@ -127,7 +153,13 @@ impl ClusterSearch {
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
         loop {
             let changed = self.gossip.members_changed();
-            let Some(due) = self.update(|rules| rules.take_due(Instant::now())) else { return };
+            self.observe_network();
+            let Some((due, wait_end)) = self.update(|state| {
+                (state.rules.take_due(Instant::now()), state.wait.end(self.signs(state)).0)
+            }) else {
+                return;
+            };
+            let next = if wait_end > Instant::now() { due.next.min(wait_end) } else { due.next };
             due.asks.into_iter().for_each(|node| self.send(node, &Message::Question));
             if let Some(node) = due.exchange {
                 debug!(%node, "a member of the cluster knows further members; exchanging state");
@@ -143,33 +175,80 @@ impl ClusterSearch {
                 biased;
                 () = self.ended() => return,
                 is_running = changed => if !is_running { return },
-                () = sleep_until(due.next) => (),
+                () = sleep_until(next) => (),
             }
         }
     }
 
-    /// Changes the rules, which know the present members, and ends the search if they allow it. Returns `None` if it
-    /// has ended.
-    fn update<T>(&self, change: impl FnOnce(&mut Rules) -> T) -> Option<T> {
-        let mut locked = self.rules.lock();
-        let rules = locked.as_mut()?;
-        rules.set_members(self.live_members());
-        let result = change(rules);
-        match rules.success(Instant::now()) {
-            Some(Success::Found(member)) => debug!(%member, "this node has found its cluster"),
-            Some(Success::Founded) => info!("no running cluster was found, so this node founds it"),
-            None => return Some(result),
+    fn observe_network(&self) {
+        if !self.state.lock().wait.is_first() {
+            return;
         }
-        let askers = rules.members_to_notify();
-        *locked = None;
-        self.has_cluster.send_replace(true);
-        self.ended.notify_waiters();
-        drop(locked);
+        let screen = &self.discovery.screen;
+        // A cluster on one machine needs no network.
+        let own_addrs = screen.own_addrs.as_ref().filter(|_| !screen.policy.loopback);
+        let is_offline = own_addrs.is_some_and(OwnAddressReader::is_offline);
+        self.state.lock().wait.set_offline(is_offline, Instant::now());
+    }
+
+    /// Changes the state, which knows the present members, and ends the search if it allows that. Returns `None` if
+    /// the search has ended.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Option<T> {
+        let mut state = self.state.lock();
+        if self.has_cluster() {
+            return None;
+        }
+        state.rules.set_members(self.live_members(), Instant::now());
+        let result = change(&mut state);
+        if self.status.has_joined() {
+            self.try_to_end(&state);
+        }
+        (!self.has_cluster()).then_some(result)
+    }
+
+    /// Ends the search of a node that has joined, if it has found its cluster or may found it.
+    fn try_to_end(&self, state: &State) {
+        let now = Instant::now();
+        if let Some(member) = state.rules.found(now) {
+            debug!(%member, "this node has found its cluster");
+        } else if self.obstacle_to_founding(state, now).is_some() {
+            return;
+        } else if let members @ 1.. = self.signs(state).silent_members {
+            warn!(
+                members,
+                "members that this node remembers do not answer, so it founds the cluster alone; if they are still running, there are two clusters until they meet"
+            );
+        } else {
+            info!("no running cluster was found, so this node founds it");
+        }
+        self.has_cluster.set(()).expect("invariant: the search ends once, under its lock");
         let listing = self.listing();
-        for asker in askers {
+        for asker in state.rules.members_to_notify() {
             self.send(asker, &listing);
         }
-        None
+    }
+
+    fn obstacle_to_founding(&self, state: &State, now: Instant) -> Option<Obstacle> {
+        let (end, waiting) = state.wait.end(self.signs(state));
+        match (now < end).then_some(waiting) {
+            _ if state.rules.has_witness() => Some(Obstacle::MembersMissing),
+            waiting @ Some(Obstacle::Remembered { .. }) => waiting,
+            _ if !self.status.has_had_round() => Some(Obstacle::Dialling),
+            waiting => state.rules.obstacle(now).or(waiting),
+        }
+    }
+
+    fn signs(&self, state: &State) -> Signs {
+        let is_alone = state.rules.is_alone();
+        let mut signs = Signs::default();
+        if is_alone && state.wait.is_first() {
+            signs.silent_members = self.last_members.count_silent(&self.discovery, &self.status);
+        }
+        // Otherwise the dialers are newcomers, which keep dialling each other throughout a cold start.
+        if is_alone || self.status.has_timeout() {
+            signs.dialled_at = self.endpoint.last_accepted_handshake();
+        }
+        signs
     }
 
     fn receive(&self, from: NodeId, bytes: &[u8]) {
@@ -177,23 +256,26 @@ impl ClusterSearch {
         match Message::decode(bytes) {
             Some(Message::Question) => self.send(from, &self.reply(from, now)),
             Some(Message::Looking { wait }) => {
-                self.update(|rules| rules.on_looking(from, wait, now));
+                self.update(|state| state.rules.on_looking(from, wait, now));
             }
             Some(Message::HasCluster(members)) => {
-                self.update(|rules| rules.on_cluster(from, members, now));
+                self.update(|state| state.rules.on_cluster(from, members, now));
             }
             None => debug!(%from, "dropped a malformed message of the search for the cluster"),
         }
     }
 
     fn reply(&self, asker: NodeId, now: Instant) -> Message {
-        match &mut *self.rules.lock() {
-            Some(rules) => {
-                rules.on_question(asker);
-                Message::Looking { wait: rules.own_wait(now) }
-            }
-            None => self.listing(),
+        let mut state = self.state.lock();
+        if self.has_cluster() {
+            return self.listing();
         }
+        state.rules.on_question(asker);
+        // The asker is about to be a member, so what a lone node waits for does not concern it.
+        let signs = if state.rules.is_alone() { Signs::default() } else { self.signs(&state) };
+        let wait = state.wait.end(signs).0.saturating_duration_since(now);
+        let is_busy = !self.status.has_had_round() || state.rules.has_witness();
+        Message::Looking { wait: if is_busy { wait.max(state.rules.interval()) } else { wait } }
     }
 
     fn listing(&self) -> Message {
@@ -206,17 +288,12 @@ impl ClusterSearch {
 
     /// Returns the live members, the oldest first.
     fn live_members(&self) -> Vec<Member> {
-        let start = |member: &MemberInfo| (member.version.epoch, member.node);
-        let mut starts: Vec<_> = self
-            .gossip
-            .read_members(|all| all.iter().filter(|it| it.status().is_live()).map(start).collect());
-        starts.sort_unstable();
-        let member = |(epoch, node)| Member { node, epoch, has_search: self.has_search(node) };
-        starts.into_iter().map(member).collect()
-    }
-
-    fn has_search(&self, node: NodeId) -> bool {
-        self.endpoint.peer_features(node).is_none_or(|it| it.contains(Features::CLUSTER_SEARCH))
+        let member = |info: &MemberInfo| Member { epoch: info.version.epoch, node: info.node };
+        let mut members: Vec<_> = self.gossip.read_members(|all| {
+            all.iter().filter(|it| it.status().is_live()).map(member).collect()
+        });
+        members.sort_unstable();
+        members
     }
 }
 
@@ -229,8 +306,5 @@ fn is_ephemeral(registry: &Registry, addr: &Addr) -> bool {
     }
 }
 
-/// How long to wait for the end of a search. That is enough for a node that founds its cluster.
-#[doc(hidden)]
-pub(crate) const SEARCH_TIMEOUT: Duration = DISCOVERY_WAIT.saturating_add(Duration::from_secs(1));
 /// A search that takes so long is logged.
 const WARN_AFTER: Duration = Duration::from_secs(30);

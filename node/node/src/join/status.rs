@@ -10,13 +10,10 @@ use rumormill_endpoint::{Denied, Error, RefusalReason};
 use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
 use rumormill_primitives::{LogLimiter, sync::Mutex};
 use rumormill_transport_api::{Addr, NodeId, hide_passwords};
-use tokio::{
-    sync::{SetOnce, watch},
-    time::Instant,
-};
+use tokio::{sync::SetOnce, time::Instant};
 use tracing::{debug, info, warn};
 
-use super::{is_alone, reason::Reason};
+use super::{is_alone, is_same, reason::Reason};
 
 /// What became of the attempts to join. The join loop writes it, and the node's users read it.
 #[derive(Debug, Default)]
@@ -25,7 +22,7 @@ pub struct JoinStatus {
     has_joined: SetOnce<()>,
     is_cut_off: AtomicBool,
     is_revoked: AtomicBool,
-    has_had_round: watch::Sender<bool>,
+    has_had_round: SetOnce<()>,
     attempts: Mutex<Attempts>,
 }
 
@@ -101,6 +98,12 @@ impl JoinStatus {
         self.attempts.lock().by_address.get(address).is_some_and(is_unanswered)
     }
 
+    /// Whether the last dial of any address has timed out.
+    pub(super) fn has_timeout(&self) -> bool {
+        let is_timeout = |last: &Attempt| matches!(last.outcome, Err(Reason::Timeout { .. }));
+        self.attempts.lock().by_address.values().any(is_timeout)
+    }
+
     /// Whether the last attempts show that the cluster does not admit this node.
     pub(crate) fn was_refused(&self) -> bool {
         let attempts = self.attempts.lock();
@@ -113,19 +116,18 @@ impl JoinStatus {
     /// Whether the node is alone among `members` against its will: it is refused, or an address does not answer.
     /// A node that only remembers members counts as joined even then.
     pub fn misses_cluster(&self, members: &[MemberInfo]) -> bool {
-        let has_failed = |attempt: &Attempt| match &attempt.outcome {
-            // The network works, and the member may have left before this node's restart.
-            Err(Reason::Join(JoinError::Endpoint(error))) if error.is_no_listener() => false,
-            // That node was removed.
-            Err(Reason::Join(JoinError::Endpoint(Error::Denied {
-                why: Denied::Revoked, ..
-            }))) => false,
-            Err(_) => !attempt.leads_to_itself,
-            Ok(_) => false,
-        };
         let is_left_out = is_alone(members) && !have_left(members);
         self.is_cut_off()
-            || (is_left_out && self.attempts.lock().by_address.values().any(has_failed))
+            || (is_left_out && self.attempts.lock().by_address.values().any(Attempt::has_failed))
+    }
+
+    /// Whether the last dial of `address` has shown that no member is out of reach there.
+    pub(super) fn has_answered(&self, address: &Addr) -> bool {
+        let attempts = self.attempts.lock();
+        attempts
+            .by_address
+            .iter()
+            .any(|(dialled, last)| is_same(dialled, address) && !last.has_failed())
     }
 
     /// Whether the node has joined, or has nothing to join.
@@ -145,11 +147,15 @@ impl JoinStatus {
 
     /// Waits until the node has tried each address once, including those that it only remembers. Cancel-safe.
     pub async fn first_round(&self) {
-        drop(self.has_had_round.subscribe().wait_for(|has_had_round| *has_had_round).await);
+        self.has_had_round.wait().await;
+    }
+
+    pub(super) fn has_had_round(&self) -> bool {
+        self.has_had_round.initialized()
     }
 
     pub(super) fn end_round(&self) {
-        self.has_had_round.send_replace(true);
+        self.has_had_round.set(()).unwrap_or_default();
     }
 
     /// Whether the cluster refuses this node, which was a member before.
@@ -241,6 +247,22 @@ impl JoinStatus {
     /// Forgets the attempts at addresses that are not configured any more.
     pub(super) fn forget_attempts(&self) {
         self.attempts.lock().by_address.clear();
+    }
+}
+
+impl Attempt {
+    /// Whether a member may be running at the address, and was not joined.
+    fn has_failed(&self) -> bool {
+        match &self.outcome {
+            // The network works, and the member may have left before this node's restart.
+            Err(Reason::Join(JoinError::Endpoint(error))) if error.is_no_listener() => false,
+            // That node was removed.
+            Err(Reason::Join(JoinError::Endpoint(Error::Denied {
+                why: Denied::Revoked, ..
+            }))) => false,
+            Err(_) => !self.leads_to_itself,
+            Ok(_) => false,
+        }
     }
 }
 

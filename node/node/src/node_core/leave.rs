@@ -8,7 +8,6 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
 use super::{DrainReport, NodeCore};
-use crate::join::SEARCH_TIMEOUT;
 
 /// The times of a leave.
 #[derive(Clone, Copy)]
@@ -180,7 +179,7 @@ impl NodeCore {
     /// Waits while the node is alone and looking for its cluster. A seed that has just restarted owes its messages to
     /// members that are about to find it.
     async fn wait_to_be_found(&self, schedule: Schedule) {
-        let limit = SEARCH_TIMEOUT.min(schedule.remaining() * 9 / 10);
+        let limit = self.search.timeout().min(schedule.remaining() * 9 / 10);
         tokio::select! {
             biased;
             () = self.search.ended() => (),

@@ -18,7 +18,8 @@ pub enum NotReady {
     /// Its program or an operator has made it drain.
     Draining,
     /// It is still looking for its cluster: it has reached no member, or only nodes that are looking, too. A first node
-    /// is in this state for 4 s, since a running cluster may find it.
+    /// is in this state for some seconds, since a running cluster may find it, and while it waits for the members
+    /// that it remembers.
     Joining,
     /// It leaves or has left, or another process has its key.
     Leaving,

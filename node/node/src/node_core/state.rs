@@ -7,7 +7,7 @@ use rumormill_endpoint::Endpoint;
 use rumormill_gossip::Gossip;
 use rumormill_protocol::{Protocols, ServeError};
 use rumormill_state::{ClusterState, Edit, Readiness, StateError};
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 
 use super::NodeCore;
 use crate::tickets::StateDir;
@@ -31,7 +31,7 @@ impl NodeCore {
 /// Starts the state of a node that has not joined yet, so that no member sees it without its tags.
 pub(super) fn start<E: From<ServeError> + From<StateError>>(
     layers: (&Arc<Endpoint>, &Gossip, &Protocols),
-    has_cluster: watch::Receiver<bool>,
+    has_cluster: Arc<SetOnce<()>>,
     settings: &Settings,
     (first, seed): (Edit, Option<u64>),
 ) -> Result<ClusterState, E> {

@@ -78,9 +78,7 @@ pub(super) async fn query(mut request: Request<'_>) -> Reply {
     check_admitted(&node)?;
     let end = Instant::now() + deadline;
     let synced = SyncedMembers::of(&node);
-    let any = Selector::default();
-    let view = synced.cluster_view(&any, request.handler.discovery_end);
-    let members = within(&node, deadline, view).await?.select(&selector);
+    let members = within(&node, deadline, synced.view()).await?.select(&selector);
     if Silence::at(&node) == Silence::OfAll {
         let text = "no other member answers, so this node seems to be cut off; check its network, or \
                     `rumormill forget` the members that are gone for good";
