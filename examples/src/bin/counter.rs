@@ -40,6 +40,7 @@ async fn main() -> Result<(), Error> {
     serve_counters(&server)?;
 
     let caller = builder().join_all(server.addresses()).start().await?;
+    caller.synced().await;
     let counters = caller.shard_client(placement())?;
     counters.call("/home", Hit).await?;
     println!("{} hits", counters.call("/home", Hit).await?);

@@ -19,6 +19,7 @@ async fn main() -> Result<(), Error> {
     let builder = || Node::builder("http", Admission::Open).preset(Preset::Local);
     let server = with_pages(builder()).listen("tcp://127.0.0.1:0").start().await?;
     let caller = builder().join_all(server.addresses()).start().await?;
+    caller.synced().await;
 
     let pages = caller.service("role=pages".parse()?);
     println!("{}", get(&pages, "/hello").await?);

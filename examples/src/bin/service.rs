@@ -4,7 +4,7 @@
 //! `cargo run -q -p rumormill-examples --bin service`
 //!
 //! All three run in this process, so that the example needs no other. Each could as well run on a
-//! machine of its own, with the address of another one in `join`.
+//! machine of its own, with the same list of addresses to join as the others.
 #![expect(clippy::print_stdout, reason = "an example prints what happens")]
 
 use std::{error::Error, time::Duration};

@@ -125,9 +125,9 @@ async fn checkout() -> Result<Vec<SpanData>, Error> {
     let stock = builder().serve(Protocol::stream_calls((), shelves)).start().await?;
     let orders = builder().join_all(stock.addresses()).start().await?;
     orders.serve(Protocol::calls((orders.protocols().clone(), stock.id()), order))?;
-    orders.ready().await;
+    orders.synced().await;
     let shop = builder().join_all(orders.addresses()).start().await?;
-    shop.ready().await;
+    shop.synced().await;
 
     let call = async { shop.call(orders.id(), Order { product: "apples".into() }).await };
     assert_eq!(call.instrument(info_span!("checkout")).await?, 42);

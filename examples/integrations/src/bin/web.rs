@@ -43,7 +43,7 @@ async fn main() -> Result<(), Error> {
     serve_grpc(&server, Routes::new(health))?;
 
     let client = builder().join_all(server.addresses()).start().await?;
-    client.ready().await;
+    client.synced().await;
     println!("{}", fetch(&client, server.id()).await?);
     let channel = balanced_channel(&client, "role=grpc".parse()?);
     println!("tonic is {}", check_health(&channel).await?);
