@@ -102,7 +102,7 @@ fn a_transport_knows_only_the_contract_identity_and_support() {
 
 #[test]
 fn manifests_follow_the_workspace() {
-    let settings = ["version", "edition", "rust-version", "license"];
+    let settings = ["edition", "rust-version", "license"];
     for member in members() {
         let folder = folder(&member);
         let path = folder.replace("transport-extras/", "transport-");
@@ -114,6 +114,8 @@ fn manifests_follow_the_workspace() {
         for line in lines.iter().map(String::as_str).chain(["\n[lints]\nworkspace = true\n"]) {
             assert!(manifest.contains(line), "{folder}Cargo.toml lacks {line}");
         }
+        let is_inherited = manifest.contains("\nversion.workspace = true\n");
+        assert_ne!(is_inherited, FOR_PLUG_INS.contains(&&*folder), "the version of {folder}");
     }
 }
 
@@ -207,3 +209,13 @@ fn is_for_tests(dependency: &Dependency) -> bool {
 
 /// The folders of what a program can do without, and of the crates that link everything.
 const OPTIONAL: &[&str] = &["broker/", "cli/", "node/", "rumormill/"];
+
+/// The crates that plug-ins need. They alone have their own version.
+const FOR_PLUG_INS: [&str; 6] = [
+    "core/identity/",
+    "node/discovery/",
+    "support/primitives/",
+    "transport-api/",
+    "transport-conformance/",
+    "transport-extras/faulty/",
+];
