@@ -33,8 +33,6 @@ impl Features {
     /// among [`SUPPORTED`](Self::SUPPORTED).
     #[doc(hidden)]
     pub const IS_DEGRADED: Self = Self(1 << 20);
-    /// The member says whether it has found its cluster.
-    pub const CLUSTER_SEARCH: Self = Self(1 << 34);
     /// The node adds ML-KEM-768 to the exchange of a session key.
     pub const POST_QUANTUM: Self = Self(1 << 35);
     /// The node has conns only with peers that have shown a certificate, so it relays for no others. This is a
