@@ -123,15 +123,14 @@ async fn wait_in_queue<T>(
     {
         let total = &mut holder.table.lock().queued_bytes;
         let now = Instant::now();
-        lease.queued =
-            lease.cell.state.lock().queue.push(name, len, *total, caller.time_left(), now);
+        lease.queued = lease.cell.lock().queue.push(name, len, *total, caller.time_left(), now);
         let Some(queued) = lease.queued else { return false };
         *total += queued.bytes;
     }
     tokio::select! {
         biased;
         turn = timeout(usable(caller.time_left()), lease.turn()) => {
-            turn.is_ok() && lease.cell.state.lock().queue.can_finish(name, caller.time_left())
+            turn.is_ok() && lease.cell.lock().queue.can_finish(name, caller.time_left())
         }
         () = holder.closed.wait() => true,
     }

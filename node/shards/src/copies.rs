@@ -9,7 +9,7 @@ use tracing::{debug, warn};
 use crate::{
     event::Event,
     holder::{Holder, Table, without_panic},
-    key::{Cell, Lease},
+    key::{Cell, Lease, State},
     tokens::OfferId,
     wire::Offered,
 };
@@ -78,7 +78,7 @@ fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
     debug_assert!(partition.keys.is_empty());
     let is_saved = offered.notes.is_saved;
     for (key, value) in offered.keys {
-        let cell = Cell::new(key, Some(value), !is_saved, partition.era);
+        let cell = Cell::new(key, State::arrived(value, is_saved, partition.era));
         partition.keys.insert(cell.key.clone(), cell);
     }
     let is_doubted = offered.notes.is_doubted;
@@ -123,7 +123,7 @@ fn contest<T>(
         }
         let lease = Lease::entered(holder, table, number, &key);
         // Without a majority, a copy that has stayed in use is not outdated.
-        let idle_time = lease.cell.state.lock().value_idle_time();
+        let idle_time = lease.cell.lock().value_idle_time();
         let is_in_use = tie_age.zip(idle_time).is_some_and(|(age, idle_time)| idle_time < age);
         let is_offer_newer = is_offer_newer && !is_in_use;
         conflicts.push(Conflict { lease, offered, is_offer_newer, is_saved });
@@ -143,19 +143,25 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
         let key = &*lease.cell.key;
         let partition = lease.partition as usize;
         let is_removed = holder.table.lock().partitions[partition].history.has_removed(key);
-        lease.cell.state.lock().end_streams();
-        let own = lease.cell.state.lock().lend();
-        let is_double = own.is_some() && offered.is_some();
-        let (kept, loser) = match (own, offered, &merge) {
-            (own, offered, _) if has_store => (own, offered),
-            (Some(mut own), Some(offered), Some(merge)) => {
-                without_panic(|| merge(&mut own, offered)).unwrap_or_default();
-                (Some(own), None)
-            }
-            (own, offered, _) if is_offer_newer || (own.is_none() && !is_removed) => (offered, own),
-            (own, offered, _) => (own, offered),
+        lease.cell.lock().end_streams();
+        let is_double = lease.cell.lock().state.has_value() && offered.is_some();
+        let loser = if has_store {
+            offered
+        } else {
+            let own = lease.cell.lock().state.lend();
+            let (kept, loser) = match (own, offered, &merge) {
+                (Some(mut own), Some(offered), Some(merge)) => {
+                    without_panic(|| merge(&mut own, offered)).unwrap_or_default();
+                    (Some(own), None)
+                }
+                (own, offered, _) if is_offer_newer || (own.is_none() && !is_removed) => {
+                    (offered, own)
+                }
+                (own, offered, _) => (own, offered),
+            };
+            lease.cell.lock().state.on_reconciled(kept);
+            loser
         };
-        lease.cell.state.lock().put_back(kept);
         count += u64::from(is_double || loser.is_some());
         if let Some(value) = loser {
             holder.report(Event::Duplicate { key: key.into(), value });

@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     holder::Holder,
-    key::{Found, Lease},
+    key::{Cell, Found, Lease},
     store::{Round, Saved},
     tokens::Access,
     waits::Latch,
@@ -55,6 +55,12 @@ pub struct Visit<T> {
     saves: Arc<Semaphore>,
 }
 
+/// When the save of a round begins.
+enum SaveAt {
+    Once,
+    EndOfQueue,
+}
+
 impl<T> Entry<T> {
     /// Takes the value of a lease that has entered. If there is a store, also returns the result of the save for which
     /// a reply has to wait.
@@ -64,7 +70,7 @@ impl<T> Entry<T> {
         call: Option<(Caller, &'static str)>,
         began: Instant,
     ) -> (Self, Option<oneshot::Receiver<Saved>>) {
-        let value = lease.cell.state.lock().lend();
+        let value = lease.cell.lock().state.lend();
         let (reply, saved) = has_store.then(oneshot::channel).unzip();
         let lease = Some(lease);
         let entry = Self {
@@ -100,8 +106,46 @@ impl<T> Entry<T> {
     /// Removes the key, and returns its value. [`save`](crate::Shards::save) gets `None`, and the next call for the
     /// key loads it again.
     pub fn remove(mut self) -> T {
-        self.is_changed = true;
         self.value.take().expect(HAS_VALUE)
+    }
+
+    /// Puts the value back. Returns when the key has to be saved, unless this entry needs no further save.
+    fn release(&mut self, cell: &Cell<T>) -> Option<SaveAt> {
+        let is_removed = self.value.is_none();
+        let mut inner = cell.lock();
+        if is_removed {
+            inner.end_streams();
+        } else if let Some(stream) = self.on_release.take() {
+            drop(stream.send(inner.streams.get_or_insert_with(|| Latch::new().into()).clone()));
+        }
+        let now = Instant::now();
+        let time = now - self.began;
+        if let Some((caller, name)) = self.call {
+            inner.used_at = now;
+            if inner.users > 1 {
+                inner.queue.on_handled(name, time, caller.time_left());
+            }
+        }
+        let call = self.call;
+        let due = || now + call.map_or(Duration::ZERO, |(caller, _)| caller.time_left() / 4);
+        let new_round = self.reply.is_some().then_some(|| {
+            let _permit = self.visit_saves.take().and_then(|it| it.try_acquire_owned().ok());
+            Box::new(Round { due: due(), replies: Vec::new(), _permit })
+        });
+        let round = inner.state.release(self.value.take(), self.is_changed, new_round);
+        let reply = self.reply.take()?;
+        let Some(round) = round else {
+            drop(reply.send(Ok(())));
+            return None;
+        };
+        round.due = round.due.min(due());
+        round.replies.push(reply);
+        // After a removal, the next call would load the old row. And one more handler like this may make the round late.
+        if is_removed || now + time >= round.due {
+            Some(SaveAt::Once)
+        } else {
+            (round.replies.len() == 1).then_some(SaveAt::EndOfQueue)
+        }
     }
 }
 
@@ -109,49 +153,19 @@ impl<T> Drop for Entry<T> {
     fn drop(&mut self) {
         let lease = self.lease.take().expect(HAS_LEASE);
         let Lease { holder, partition, cell, .. } = &lease;
-        let is_removed = self.value.is_none();
-        if is_removed && self.reply.is_none() {
+        if self.value.is_none() && self.reply.is_none() {
             let history = &mut holder.table.lock().partitions[*partition as usize].history;
             history.on_removed(&cell.key, holder.partitions);
         }
-        let mut state = cell.state.lock();
-        state.put_back(self.value.take());
-        if let Some(stream) = self.on_release.take().filter(|_| !is_removed) {
-            drop(stream.send(state.streams.get_or_insert_with(|| Latch::new().into()).clone()));
-        }
-        // Only a visit gets such a value. A round would drop it if its one save fails, so it stays inherited.
-        let stays_inherited = state.is_inherited() && !is_removed;
-        state.is_changed |= self.is_changed;
-        let now = Instant::now();
-        let time = now - self.began;
-        if let Some((caller, name)) = self.call {
-            state.used_at = now;
-            if state.users > 1 {
-                state.queue.on_handled(name, time, caller.time_left());
-            }
-        }
-        let Some(reply) = self.reply.take() else { return };
-        let is_first = state.round.is_none();
-        // A reader in an open round has seen its changes, so its reply waits, too.
-        if stays_inherited || (is_first && !self.is_changed) {
-            return reply.send(Ok(())).unwrap_or_default();
-        }
-        let due = now + self.caller().map_or(Duration::ZERO, |caller| caller.time_left() / 4);
-        let round = state.round.get_or_insert_with(|| {
-            let _permit = self.visit_saves.take().and_then(|it| it.try_acquire_owned().ok());
-            Box::new(Round { due, replies: Vec::new(), _permit })
-        });
-        round.due = round.due.min(due);
-        round.replies.push(reply);
-        // After a removal, the next call would load the old row. And one more handler like this may make the round late.
-        let is_urgent = is_removed || now + time >= round.due;
-        drop(state);
         let begin_save = holder.begin_save;
-        if is_urgent {
-            begin_save(lease);
-        } else if is_first {
-            let queued = Lease::entered(holder, &mut holder.table.lock(), *partition, &cell.key);
-            begin_save(queued);
+        match self.release(cell) {
+            Some(SaveAt::Once) => begin_save(lease),
+            Some(SaveAt::EndOfQueue) => {
+                let queued =
+                    Lease::entered(holder, &mut holder.table.lock(), *partition, &cell.key);
+                begin_save(queued);
+            }
+            None => (),
         }
     }
 }
@@ -184,7 +198,7 @@ impl<T> Visit<T> {
                 let table = self.holder.table.lock();
                 self.has_missed |= table.tokens.access(partition) != Access::Granted;
                 let cells = table.partitions[partition as usize].keys.values();
-                let loaded = cells.filter(|cell| cell.state.lock().has_value());
+                let loaded = cells.filter(|cell| cell.lock().state.has_value());
                 self.keys.extend(loaded.map(|cell| (partition, cell.key.clone())));
                 continue;
             } else if let Some((partition, key)) = self.busy.last() {

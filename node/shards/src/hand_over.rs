@@ -202,12 +202,12 @@ impl<T: Value> Sender<'_, T> {
         let mut is_saved = table.save.is_some();
         let mut awaited = Vec::new();
         let current = own.keys.values().filter(|cell| {
-            let state = cell.state.lock();
-            debug_assert!(!state.is_lent);
-            is_saved &= !state.is_changed;
+            let state = &cell.lock().state;
+            debug_assert_eq!(state.has_value(), state.value().is_some());
+            is_saved &= !state.is_changed();
             // A key that is still loading stays behind.
-            let is_current = state.value.is_some() && !state.is_outdated(own.era);
-            if !is_current && state.timer.is_set {
+            let is_current = state.has_value() && !state.is_outdated(own.era);
+            if !is_current && state.has_timer() {
                 awaited.push(cell.key.clone());
             }
             is_current
@@ -227,8 +227,8 @@ impl<T: Value> Sender<'_, T> {
             put_bytes(&mut batch.offer, &[]);
         }
         let encoded = cells.into_iter().try_fold(Vec::new(), |buffer, cell| {
-            let state = cell.state.lock();
-            let value = state.value.as_ref().expect("invariant: a frozen value has no user");
+            let state = &cell.lock().state;
+            let value = state.value().expect("invariant: a frozen value has no user");
             let mut encoded = without_panic(|| Codec::default().encode(value, buffer))
                 .and_then(|encoded| Ok(encoded?))
                 .map_err(|error| (excerpt(&cell.key), error))?;

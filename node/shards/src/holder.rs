@@ -31,7 +31,7 @@ use crate::{
     absences::Absences,
     event::{Event, Stats},
     history::History,
-    key::{Cell, Lease},
+    key::{Cell, Lease, State},
     timers::Timers,
     tokens::Tokens,
     waits::Latch,
@@ -208,7 +208,7 @@ impl<T> Table<T> {
     pub(crate) fn cell(&mut self, partition: u32, key: &str) -> Arc<Cell<T>> {
         let keys = &mut self.partitions[partition as usize].keys;
         keys.get(key).cloned().unwrap_or_else(|| {
-            let cell = Cell::new(key, None, false, 0);
+            let cell = Cell::new(key, State::absent());
             keys.insert(cell.key.clone(), cell.clone());
             cell
         })
@@ -225,7 +225,7 @@ impl<T> Table<T> {
 
     pub(crate) fn end_streams(&self, partition: u32) {
         let cells = self.partitions[partition as usize].keys.values();
-        cells.for_each(|cell| cell.state.lock().end_streams());
+        cells.for_each(|cell| cell.lock().end_streams());
     }
 
     /// Takes all keys out of a partition. Their loads, timers and streams end, and their queued calls look for the new
@@ -236,10 +236,10 @@ impl<T> Table<T> {
         partition.history.removed.clear();
         for cell in partition.keys.values() {
             cell.turn.close();
-            let mut state = cell.state.lock();
-            state.end_streams();
+            let mut inner = cell.lock();
+            inner.end_streams();
             if let Some(timers) = &mut self.timers {
-                timers.set(number, &cell.key, &mut state.timer, None);
+                timers.update(number, &cell.key, &mut inner.state, State::unschedule);
             }
         }
         take(&mut partition.keys)

@@ -4,7 +4,7 @@
 
 use std::{mem::take, sync::Arc, time::Duration};
 
-use rumormill_primitives::sync::Mutex;
+use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
@@ -12,9 +12,9 @@ use tokio::{
 
 use crate::{
     holder::{Holder, Table},
+    key_state::KeyState,
     queue::{Queue, Queued},
     store::Round,
-    timers::Timer,
     tokens::Access,
     waits::Latch,
 };
@@ -24,25 +24,20 @@ pub(crate) struct Cell<T> {
     pub(crate) key: Arc<str>,
     /// Its one permit goes to the users in their order. It is closed when the partition is gone.
     pub(crate) turn: Semaphore,
-    pub(crate) state: Mutex<State<T>>,
+    inner: Mutex<Inner<T>>,
 }
 
-pub(crate) struct State<T> {
-    pub(crate) value: Option<T>,
-    /// Whether the user whose turn it is has taken the value out.
-    pub(crate) is_lent: bool,
-    /// Whether the value is ahead of the store.
-    pub(crate) is_changed: bool,
-    /// The era of the partition in which the value has arrived, or its load has begun.
-    pub(crate) era: u32,
+/// The state of a key, and what waits for it.
+pub(crate) struct Inner<T> {
+    pub(crate) state: State<T>,
     pub(crate) users: u32,
     pub(crate) used_at: Instant,
     pub(crate) queue: Queue,
-    pub(crate) round: Option<Box<Round>>,
-    pub(crate) timer: Timer,
     /// Set when the value ends. Each stream that has read the value has a reference.
     pub(crate) streams: Option<Arc<Latch>>,
 }
+
+pub(crate) type State<T> = KeyState<T, Box<Round>>;
 
 /// A user of a key.
 pub(crate) struct Lease<T> {
@@ -69,58 +64,21 @@ pub(crate) enum Found {
 }
 
 impl<T> Cell<T> {
-    pub(crate) fn new(key: &str, value: Option<T>, is_changed: bool, era: u32) -> Arc<Self> {
-        let state = Mutex::new(State {
-            value,
-            is_lent: false,
-            is_changed,
-            era,
-            users: 0,
-            used_at: Instant::now(),
-            queue: Queue::default(),
-            round: None,
-            timer: Timer::default(),
-            streams: None,
-        });
-        Arc::new(Self { key: key.into(), turn: Semaphore::new(1), state })
+    pub(crate) fn new(key: &str, state: State<T>) -> Arc<Self> {
+        let used_at = Instant::now();
+        let inner = Inner { state, users: 0, used_at, queue: Queue::default(), streams: None };
+        Arc::new(Self { key: key.into(), turn: Semaphore::new(1), inner: Mutex::new(inner) })
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner<T>> {
+        self.inner.lock()
     }
 }
 
-impl<T> State<T> {
-    pub(crate) fn has_value(&self) -> bool {
-        self.value.is_some() || self.is_lent
-    }
-
-    /// Whether the store may have a newer value.
-    pub(crate) fn is_outdated(&self, era: u32) -> bool {
-        self.era != era && !self.is_changed
-    }
-
-    /// Whether the value would be lost with this member.
-    pub(crate) fn is_unsaved(&self, has_store: bool) -> bool {
-        self.has_value() && (self.is_changed || !has_store)
-    }
-
+impl<T> Inner<T> {
     /// How long the value has had no call, if there is one.
     pub(crate) fn value_idle_time(&self) -> Option<Duration> {
-        self.has_value().then(|| self.used_at.elapsed())
-    }
-
-    pub(crate) fn is_inherited(&self) -> bool {
-        self.is_changed && self.round.is_none()
-    }
-
-    pub(crate) fn lend(&mut self) -> Option<T> {
-        self.is_lent = self.value.is_some();
-        self.value.take()
-    }
-
-    pub(crate) fn put_back(&mut self, value: Option<T>) {
-        self.is_lent = false;
-        self.value = value;
-        if self.value.is_none() {
-            self.end_streams();
-        }
+        self.state.has_value().then(|| self.used_at.elapsed())
     }
 
     /// Ends the streams of the key. That has to happen before the value is dropped, or they would seem complete.
@@ -130,7 +88,7 @@ impl<T> State<T> {
 
     /// Whether a timer or a stream keeps the key in memory.
     pub(crate) fn is_pinned(&self) -> bool {
-        self.timer.is_set || self.streams.as_ref().is_some_and(|it| Arc::strong_count(it) > 1)
+        self.state.has_timer() || self.streams.as_ref().is_some_and(|it| Arc::strong_count(it) > 1)
     }
 }
 
@@ -165,7 +123,7 @@ impl<T> Lease<T> {
     /// Looks at the key in this user's turn, and enters the partition if there is a value.
     pub(crate) fn enter(&mut self, now: Instant) -> Found {
         // Declared before the locks, so that it is dropped without them.
-        let _outdated;
+        let outdated;
         let mut table = self.holder.table_at(now);
         if take(&mut self.has_entered) {
             self.exit(&mut table);
@@ -175,19 +133,18 @@ impl<T> Lease<T> {
         }
         debug_assert!(self.has_turn);
         let era = table.partitions[self.partition as usize].era;
-        let mut state = self.cell.state.lock();
-        if state.is_outdated(era) {
-            _outdated = state.value.take();
-            state.end_streams();
-            state.era = era;
+        let mut inner = self.cell.lock();
+        outdated = inner.state.refresh(era);
+        if outdated.is_some() {
+            inner.end_streams();
         }
-        if state.value.is_none() {
+        if !inner.state.has_value() {
             return Found::Nothing;
         }
         table.tokens.enter(self.partition);
         self.has_entered = true;
         let has_store = table.save.is_some();
-        if has_store && state.is_inherited() {
+        if has_store && inner.state.is_inherited() {
             Found::Inherited
         } else {
             Found::Value { has_store }
@@ -204,7 +161,7 @@ impl<T> Lease<T> {
 
     /// Whether earlier users have made changes that wait for their save.
     pub(crate) fn has_round(&self) -> bool {
-        self.cell.state.lock().round.is_some()
+        self.cell.lock().state.round().is_some()
     }
 
     /// Becomes a user of a key in a partition that takes calls here.
@@ -215,7 +172,7 @@ impl<T> Lease<T> {
         key: &str,
     ) -> Self {
         let cell = table.cell(partition, key);
-        cell.state.lock().users += 1;
+        cell.lock().users += 1;
         let has_turn = cell.turn.try_acquire().map(SemaphorePermit::forget).is_ok();
         Self { holder: holder.clone(), partition, cell, queued: None, has_turn, has_entered: false }
     }
@@ -230,20 +187,20 @@ impl<T> Lease<T> {
 impl<T> Drop for Lease<T> {
     fn drop(&mut self) {
         let mut table = self.holder.table.lock();
-        let mut state = self.cell.state.lock();
+        let mut inner = self.cell.lock();
         if let Some(queued) = self.queued {
             table.queued_bytes -= queued.bytes;
-            state.queue.remove(queued);
+            inner.queue.remove(queued);
         }
-        state.users -= 1;
+        inner.users -= 1;
         // A user that was given the turn may end before it notices that.
-        if self.has_turn || state.users == 0 {
-            table.schedule(self.partition, &self.cell, &mut state);
+        if self.has_turn || inner.users == 0 {
+            table.schedule(self.partition, &self.cell, &mut inner.state);
         }
-        if state.users == 0 {
-            state.queue = Queue::default();
+        if inner.users == 0 {
+            inner.queue = Queue::default();
             // If the partition has gone and returned, the table has another cell for this key.
-            if state.value.is_none() && !state.timer.is_set && !self.cell.turn.is_closed() {
+            if !inner.state.has_value() && !inner.state.has_timer() && !self.cell.turn.is_closed() {
                 table.partitions[self.partition as usize].keys.remove(&self.cell.key);
             }
         }

@@ -120,7 +120,7 @@ async fn hand_over<T>(holder: &Holder<T>) -> bool {
 fn unsaved<T>(holder: &Holder<T>) -> usize {
     let table = holder.table.lock();
     let cells = table.partitions.iter().flat_map(|partition| partition.keys.values());
-    cells.filter(|cell| cell.state.lock().is_unsaved(table.save.is_some())).count()
+    cells.filter(|cell| cell.lock().state.is_unsaved(table.save.is_some())).count()
 }
 
 /// Waits until each member and client has seen that this node no longer announces the shards.

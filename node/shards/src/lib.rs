@@ -52,6 +52,7 @@ mod timers;
 mod waits;
 
 mod history;
+mod key_state;
 mod queue;
 mod tokens;
 mod wire;

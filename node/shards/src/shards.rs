@@ -325,8 +325,8 @@ impl<T: Value> Shards<T> {
         let cells = Vec::from_iter((0..holder.partitions).flat_map(|it| table.clear(it)));
         drop(table);
         let unsaved = cells.iter().filter_map(|(key, cell)| {
-            let mut state = cell.state.lock();
-            Some((key.to_string(), state.is_unsaved(has_store).then(|| state.value.take())??))
+            let state = &mut cell.lock().state;
+            Some((key.to_string(), state.is_unsaved(has_store).then(|| state.take())??))
         });
         unsaved.chain(receiver::cut_off(holder)).collect()
     }

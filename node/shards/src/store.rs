@@ -19,6 +19,7 @@ use crate::{
     event::Event,
     holder::{BoxError, Holder, SaveFn, without_panic},
     key::{Found, Lease},
+    key_state::SaveEnd,
     shards::{Save, Value},
     tokens::Access,
     waits::{doubling, retry_at, sleep_until_some},
@@ -67,11 +68,10 @@ pub(crate) async fn prepare<T: Value>(
             () = holder.closed.wait() => return Ok(None),
             loaded = timeout(STORE_TIMEOUT.max(time_left), loading) => loaded.map_err(|_| TIMED_OUT)??,
         };
-        let mut state = lease.cell.state.lock();
-        state.put_back(Some(value));
-        state.is_changed = false;
-        state.used_at = Instant::now();
-        drop(state);
+        let mut inner = lease.cell.lock();
+        inner.state.on_loaded(value);
+        inner.used_at = Instant::now();
+        drop(inner);
         Ok(Some(lease))
     };
     match holder.spawn(boxed(task.in_current_span())).await {
@@ -86,14 +86,14 @@ pub(crate) fn begin_save<T: Value>(mut lease: Lease<T>) {
     let holder = lease.holder.clone();
     let task = async move {
         let (reply, has_ended) = oneshot::channel();
-        lease.cell.state.lock().round.as_mut()?.replies.push(reply);
+        lease.cell.lock().state.round()?.replies.push(reply);
         tokio::select! {
             biased;
             () = lease.turn() => (),
             // The round has ended early, and this lease must not keep the partition while the key is loaded again.
             _ = has_ended => return None,
         }
-        if lease.cell.state.lock().round.is_some() {
+        if lease.has_round() {
             save(&lease).await;
         }
         Some(())
@@ -110,7 +110,7 @@ pub(crate) async fn save_inherited<T: Value>(holder: Arc<Holder<T>>) {
             let keys: Vec<_> = {
                 let table = holder.table.lock();
                 let cells = table.partitions[partition as usize].keys.values();
-                let inherited = cells.filter(|cell| cell.state.lock().is_inherited());
+                let inherited = cells.filter(|cell| cell.lock().state.is_inherited());
                 inherited.map(|cell| cell.key.clone()).collect()
             };
             for key in keys {
@@ -164,9 +164,9 @@ fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
     let has_store = table.save.is_some();
     let partition = &mut table.partitions[partition as usize];
     let idle = partition.keys.extract_if(.., |_, cell| {
-        let state = cell.state.lock();
-        let is_idle = state.users == 0 && state.used_at <= since && !state.is_pinned();
-        is_idle && !(has_store && state.is_changed)
+        let inner = cell.lock();
+        let is_idle = inner.users == 0 && inner.used_at <= since && !inner.is_pinned();
+        is_idle && !(has_store && inner.state.is_changed())
     });
     evicted.extend(idle);
     for (key, _) in evicted.iter().filter(|_| !has_store) {
@@ -183,10 +183,7 @@ fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
 async fn save<T: Value>(lease: &Lease<T>) {
     let Lease { holder, cell, .. } = lease;
     let save = holder.table.lock().save.clone().expect("invariant: `save` is never unset");
-    let (mut value, round) = {
-        let mut state = cell.state.lock();
-        (state.lend(), state.round.take())
-    };
+    let (mut value, round) = cell.lock().state.begin_save();
     // The changes of a round are not acknowledged yet, and its callers wait. An inherited value has no other copy.
     let attempts = if round.is_some() { 1 } else { MAX_INHERITED_ATTEMPTS };
     // A failed attempt may have changed it, as by raising its version, so the next one begins with a copy.
@@ -207,20 +204,13 @@ async fn save<T: Value>(lease: &Lease<T>) {
         }
         value = restore().or(value);
     }
-    // Only the store knows what a failed save has done, so the next call loads the key.
     let dropped = value.take_if(|_| saved.is_err());
     let has_timer = dropped.as_ref().is_some_and(|value| holder.table.lock().has_timer(value));
-    {
-        let mut state = cell.state.lock();
-        if saved.is_err() {
-            // The store may have the former time of the key's timer, or the new one.
-            state.timer.is_set |= has_timer;
-        } else if value.is_none() {
-            state.timer.is_set = false;
-        }
-        state.put_back(value);
-        state.is_changed = false;
+    if value.is_none() {
+        cell.lock().end_streams();
     }
+    let end = if saved.is_ok() { SaveEnd::Saved(value) } else { SaveEnd::Failed { has_timer } };
+    cell.lock().state.end_save(end);
     match (round, dropped) {
         (Some(round), _) => {
             round.replies.into_iter().for_each(|reply| _ = reply.send(saved.clone()))

@@ -7,12 +7,11 @@
 use std::{
     collections::BTreeSet,
     future::pending,
-    mem::replace,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rumormill_endpoint::{Clock, Retry};
+use rumormill_endpoint::Clock;
 use rumormill_primitives::{
     LogLimiter,
     task::{Boxed, boxed},
@@ -29,10 +28,10 @@ use crate::{
     entry::Entry,
     holder::{BoxError, Holder, Table, without_panic},
     key::{Cell, Found, Lease, State},
+    key_state::Attempt,
     shards::Value,
     store,
     tokens::Access,
-    waits::doubling,
 };
 
 /// The timers of a holder. All times are nanoseconds since 1970.
@@ -46,22 +45,6 @@ pub(crate) struct Timers<T> {
     wakes_at: u64,
     sooner: Arc<Notify>,
     repetitions: LogLimiter<()>,
-}
-
-/// The timer of one key.
-#[derive(Default)]
-pub(crate) struct Timer {
-    /// Its time among the waiting timers.
-    at: Option<u64>,
-    /// Whether the value or the store has a time. Such a key is loaded again without a call.
-    pub(crate) is_set: bool,
-    /// Whether the scheduler has queued it at its key.
-    is_queued: bool,
-    /// The time for which the handler has last run.
-    fired: Option<u64>,
-    /// The attempts for that time, and when the next one may begin.
-    attempts: u32,
-    retry_at: u64,
 }
 
 type TimeFn<T> = dyn Fn(&T) -> Option<SystemTime> + Send + Sync;
@@ -89,54 +72,40 @@ impl<T> Timers<T> {
         Some(nanos.try_into().unwrap_or(u64::MAX))
     }
 
-    /// Moves the timer of a key, or takes it out of the waiting ones.
-    pub(crate) fn set(
+    /// Changes the state of a key, and moves its timer among the waiting ones accordingly.
+    pub(crate) fn update<R>(
         &mut self,
         partition: u32,
         key: &Arc<str>,
-        timer: &mut Timer,
-        at: Option<u64>,
-    ) {
-        if timer.at == at {
-            return;
+        state: &mut State<T>,
+        change: impl FnOnce(&mut State<T>) -> R,
+    ) -> R {
+        let old = state.wakes_at();
+        let result = change(state);
+        if state.wakes_at() == old {
+            return result;
         }
-        if let Some(old) = replace(&mut timer.at, at) {
+        if let Some(old) = old {
             self.waiting.remove(&(old, partition, key.clone()));
         }
-        if let Some(at) = at {
+        if let Some(at) = state.wakes_at() {
             self.waiting.insert((at, partition, key.clone()));
             if at < self.wakes_at {
                 self.sooner.notify_one();
             }
         }
+        result
     }
 }
 
 impl<T> Table<T> {
     /// Evaluates the timer of a key. If the key is in use, its user does that at the end of its turn.
     pub(crate) fn schedule(&mut self, partition: u32, cell: &Cell<T>, state: &mut State<T>) {
-        let Some(timers) = &mut self.timers else { return };
-        if state.is_lent || state.timer.is_queued || cell.turn.is_closed() {
-            return;
-        }
+        let Some(timers) = self.timers.as_mut().filter(|_| !cell.turn.is_closed()) else { return };
         let has_store = self.save.is_some();
-        let is_outdated = state.is_outdated(self.partitions[partition as usize].era);
-        let timer = &mut state.timer;
-        let at = match state.value.as_ref().filter(|_| !is_outdated) {
-            Some(value) => {
-                let at = timers.time_of(value);
-                // Until the change is saved, the store may still have the former time.
-                timer.is_set = at.is_some() || (timer.is_set && has_store && state.is_changed);
-                // The same time may be set again later, which is no repetition.
-                timer.fired = timer.fired.filter(|_| timer.is_set);
-                if at == timer.fired { at.map(|at| at.max(timer.retry_at)) } else { at }
-            }
-            None => {
-                timer.is_set &= has_store;
-                timer.is_set.then_some(timer.retry_at)
-            }
-        };
-        timers.set(partition, &cell.key, timer, at);
+        let era = self.partitions[partition as usize].era;
+        let time = state.value().and_then(|value| timers.time_of(value));
+        timers.update(partition, &cell.key, state, |state| state.schedule(time, era, has_store));
     }
 
     pub(crate) fn waiting_timers(&self) -> usize {
@@ -150,7 +119,7 @@ impl<T> Table<T> {
     pub(crate) fn schedule_all(&mut self, partition: u32) {
         if self.timers.is_some() {
             for cell in Vec::from_iter(self.partitions[partition as usize].keys.values().cloned()) {
-                self.schedule(partition, &cell, &mut cell.state.lock());
+                self.schedule(partition, &cell, &mut cell.lock().state);
             }
         }
     }
@@ -159,8 +128,8 @@ impl<T> Table<T> {
     pub(crate) fn load_for_timer(&mut self, partition: u32, key: &str) {
         if self.timers.is_some() && self.save.is_some() && self.tokens.is_held(partition) {
             let cell = self.cell(partition, key);
-            let state = &mut *cell.state.lock();
-            state.timer.is_set = true;
+            let state = &mut cell.lock().state;
+            state.expect_timer();
             self.schedule(partition, &cell, state);
         }
     }
@@ -213,10 +182,7 @@ fn take_due<T>(holder: &Arc<Holder<T>>, max: usize) -> (Vec<Lease<T>>, Duration)
     timers.wakes_at = now + wait;
     let queue = |(_, partition, key): (u64, u32, Arc<str>)| {
         let lease = Lease::new(holder, table, partition, &key);
-        let mut state = lease.cell.state.lock();
-        state.timer.at = None;
-        state.timer.is_queued = true;
-        drop(state);
+        lease.cell.lock().state.queue_timer();
         lease
     };
     (due.into_iter().map(queue).collect(), Duration::from_nanos(wait))
@@ -230,35 +196,29 @@ async fn fire<T: Value>(
 ) -> Option<()> {
     let (holder, cell) = (lease.holder.clone(), lease.cell.clone());
     lease.turn().await;
-    cell.state.lock().timer.is_queued = false;
+    cell.lock().state.unschedule();
     let has_store = loop {
         let found = match lease.enter(Instant::now()) {
             Found::Moved => return None,
             Found::Value { has_store } => break has_store,
             // A call that was queued earlier has removed the key.
-            Found::Nothing if !cell.state.lock().timer.is_set => return None,
+            Found::Nothing if !cell.lock().state.has_timer() => return None,
             found => found,
         };
-        cell.state.lock().timer.count_attempt(&holder.clock);
+        cell.lock().state.begin_attempt(holder.clock.unix_nanos());
         let report = |error: &BoxError| warn_of_repetition(&holder, &cell, &with_causes(&**error));
         lease = store::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
     };
-    let (handler, is_repeated) = {
+    let (handler, attempt) = {
         let mut table = holder.table.lock();
         let timers = table.timers.as_mut().expect(IS_SET);
-        let State { value, timer, .. } = &mut *cell.state.lock();
-        let at = timers.time_of(value.as_ref()?).filter(|at| *at <= holder.clock.unix_nanos());
-        let is_repeated = replace(&mut timer.fired, at) == at;
-        if at.is_none() || !is_repeated {
-            timer.attempts = 0;
-        }
-        at?;
-        timer.count_attempt(&holder.clock);
+        let state = &mut cell.lock().state;
+        let attempt = state.fire(timers.time_of(state.value()?), holder.clock.unix_nanos())?;
         let handler = timers.handler.clone();
         table.stats.fired_timers += 1;
-        (handler, is_repeated)
+        (handler, attempt)
     };
-    if is_repeated {
+    if attempt == Attempt::Repeated {
         warn_of_repetition(
             &holder,
             &cell,
@@ -288,14 +248,6 @@ async fn fire<T: Value>(
     }
 }
 
-impl Timer {
-    fn count_attempt(&mut self, clock: &Clock) {
-        self.attempts = self.attempts.saturating_add(1);
-        let wait = RETRY.wait(self.attempts, &mut rand::rng());
-        self.retry_at = clock.unix_nanos() + wait.as_nanos() as u64;
-    }
-}
-
 fn warn_of_repetition<T>(holder: &Holder<T>, cell: &Cell<T>, reason: &str) {
     let mut table = holder.table.lock();
     let unlogged = table.timers.as_mut().expect(IS_SET).repetitions.admit((), Instant::now());
@@ -321,5 +273,3 @@ const QUICK_HANDLER: Duration = Duration::from_millis(10);
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// A handler that takes longer is dropped, so that it does not block its key for good.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The waits before a timer is tried again for the same time.
-const RETRY: Retry = doubling(Duration::from_millis(100), Duration::from_secs(10));

@@ -1,0 +1,307 @@
+//! The life of one key at its holder: where its value is, what the store lacks, and when its timer runs. Pure.
+//!
+//! ```text
+//!           loaded, arrived        lend
+//!   Absent ----------------> Idle ------> Lent ---> Removed
+//!     ^                      ^ | ^---------'           |
+//!     |                      | |    release            |
+//!     |   failed or removed  | v                       |
+//!     '-------------------- Saving <-------------------'
+//! ```
+//!
+//! Only the user that has the key's turn changes the phase. All times are nanoseconds since 1970.
+
+use std::{mem::replace, time::Duration};
+
+/// One key with a value `T`. `R` is a *round*: the calls whose replies wait for the next save.
+pub(crate) struct KeyState<T, R> {
+    phase: Phase<T, R>,
+    /// The era of the partition in which the value has arrived, or its load has begun.
+    era: u32,
+    timer: Timer,
+}
+
+/// How a save has ended.
+pub(crate) enum SaveEnd<T> {
+    /// The store has this value, or has deleted the key.
+    Saved(Option<T>),
+    /// The store may have the former value or the new one, which may have had a timer.
+    Failed { has_timer: bool },
+}
+
+/// Why the handler of a timer begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Attempt {
+    First,
+    /// It has run for the same time before.
+    Repeated,
+}
+
+enum Phase<T, R> {
+    /// The next user has to load the key.
+    Absent,
+    Idle(T, Changes<R>),
+    /// A user has taken the value out.
+    Lent(Changes<R>),
+    /// A handler has removed the key, and the store still has it.
+    Removed(R),
+    Saving,
+}
+
+/// What the store lacks of a value.
+enum Changes<R> {
+    None,
+    /// These were acknowledged without a save, so no failed save of later ones may drop them.
+    Acked,
+    /// These are acknowledged when their save has succeeded.
+    Pending(R),
+}
+
+#[derive(Default)]
+struct Timer {
+    phase: TimerPhase,
+    /// Whether the value or the store has a time. Such a key is loaded again without a call.
+    is_set: bool,
+    attempts: Attempts,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum TimerPhase {
+    #[default]
+    Idle,
+    /// The scheduler has it for this time.
+    Waiting(u64),
+    /// The scheduler has queued it at its key.
+    Queued,
+}
+
+/// The attempts to load a key for its timer, and to run the handler.
+#[derive(Default)]
+struct Attempts {
+    /// The time for which the handler has last run.
+    time: Option<u64>,
+    count: u32,
+    /// When the next one may begin.
+    retry_at: u64,
+}
+
+/// # The value
+impl<T, R> KeyState<T, R> {
+    pub(crate) fn absent() -> Self {
+        Self { phase: Phase::Absent, era: 0, timer: Timer::default() }
+    }
+
+    /// Returns a key that another member has handed over.
+    pub(crate) fn arrived(value: T, is_saved: bool, era: u32) -> Self {
+        let changes = if is_saved { Changes::None } else { Changes::Acked };
+        Self { phase: Phase::Idle(value, changes), era, ..Self::absent() }
+    }
+
+    /// Returns the value, unless a user has it.
+    pub(crate) fn value(&self) -> Option<&T> {
+        if let Phase::Idle(value, _) = &self.phase { Some(value) } else { None }
+    }
+
+    pub(crate) fn has_value(&self) -> bool {
+        !matches!(self.phase, Phase::Absent | Phase::Removed(_))
+    }
+
+    /// Whether the key is ahead of the store.
+    pub(crate) fn is_changed(&self) -> bool {
+        !matches!(
+            self.phase,
+            Phase::Absent | Phase::Idle(_, Changes::None) | Phase::Lent(Changes::None)
+        )
+    }
+
+    /// Whether the value has acknowledged changes that still need a save.
+    pub(crate) fn is_inherited(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Idle(_, Changes::Acked) | Phase::Lent(Changes::Acked) | Phase::Saving
+        )
+    }
+
+    /// Whether the store may have a newer value.
+    pub(crate) fn is_outdated(&self, era: u32) -> bool {
+        self.era != era && !self.is_changed()
+    }
+
+    /// Whether the value would be lost with this member.
+    pub(crate) fn is_unsaved(&self, has_store: bool) -> bool {
+        self.has_value() && (self.is_changed() || !has_store)
+    }
+
+    pub(crate) fn round(&mut self) -> Option<&mut R> {
+        match &mut self.phase {
+            Phase::Idle(_, Changes::Pending(round))
+            | Phase::Lent(Changes::Pending(round))
+            | Phase::Removed(round) => Some(round),
+            _ => None,
+        }
+    }
+
+    /// Begins a turn in this era. Returns the value if it is outdated, so that the key has to be loaded again.
+    pub(crate) fn refresh(&mut self, era: u32) -> Option<T> {
+        if !self.is_outdated(era) {
+            return None;
+        }
+        self.era = era;
+        self.take()
+    }
+
+    pub(crate) fn on_loaded(&mut self, value: T) {
+        debug_assert!(!self.has_value());
+        self.phase = Phase::Idle(value, Changes::None);
+    }
+
+    /// Takes the value out for good, unless a user has it.
+    pub(crate) fn take(&mut self) -> Option<T> {
+        let value = self.lend()?;
+        self.phase = Phase::Absent;
+        Some(value)
+    }
+
+    pub(crate) fn lend(&mut self) -> Option<T> {
+        let (phase, value) = match replace(&mut self.phase, Phase::Absent) {
+            Phase::Idle(value, changes) => (Phase::Lent(changes), Some(value)),
+            phase => (phase, None),
+        };
+        self.phase = phase;
+        value
+    }
+
+    /// Takes a lent value back; `None` removes the key. With a store, `new_round` opens a round if one is needed.
+    /// Returns the round for which the user's reply has to wait.
+    pub(crate) fn release(
+        &mut self,
+        value: Option<T>,
+        is_changed: bool,
+        new_round: Option<impl FnOnce() -> R>,
+    ) -> Option<&mut R> {
+        let Phase::Lent(changes) = replace(&mut self.phase, Phase::Absent) else {
+            unreachable!("invariant: only a lent value is released");
+        };
+        let changes = match (changes, new_round) {
+            // A reader in an open round has seen its changes, so its reply waits, too.
+            (Changes::Pending(round), _) => Changes::Pending(round),
+            // With a store, only a visit gets such a value. A round would drop it if its one save fails.
+            (Changes::Acked, _) if value.is_some() => Changes::Acked,
+            (Changes::None, _) if value.is_some() && !is_changed => Changes::None,
+            (_, Some(new_round)) => Changes::Pending(new_round()),
+            (_, None) => Changes::Acked,
+        };
+        self.phase = match (value, changes) {
+            (Some(value), changes) => Phase::Idle(value, changes),
+            (None, Changes::Pending(round)) => Phase::Removed(round),
+            (None, _) => Phase::Absent,
+        };
+        self.round()
+    }
+
+    /// Keeps this one of two copies, at a holder without a store.
+    pub(crate) fn on_reconciled(&mut self, value: Option<T>) {
+        debug_assert!(matches!(self.phase, Phase::Absent | Phase::Lent(_)));
+        self.phase = value.map_or(Phase::Absent, |value| Phase::Idle(value, Changes::Acked));
+    }
+
+    /// Returns what has to be saved, and the round that waits for it. An inherited value has none.
+    pub(crate) fn begin_save(&mut self) -> (Option<T>, Option<R>) {
+        match replace(&mut self.phase, Phase::Saving) {
+            Phase::Idle(value, Changes::Acked) => (Some(value), None),
+            Phase::Idle(value, Changes::Pending(round)) => (Some(value), Some(round)),
+            Phase::Removed(round) => (None, Some(round)),
+            _ => unreachable!("invariant: only a change is saved, and in its key's turn"),
+        }
+    }
+
+    pub(crate) fn end_save(&mut self, end: SaveEnd<T>) {
+        debug_assert!(matches!(self.phase, Phase::Saving));
+        self.phase = Phase::Absent;
+        match end {
+            SaveEnd::Saved(Some(value)) => self.phase = Phase::Idle(value, Changes::None),
+            SaveEnd::Saved(None) => self.timer.is_set = false,
+            // Only the store knows what a failed save has done, so the next user loads the key.
+            SaveEnd::Failed { has_timer } => self.timer.is_set |= has_timer,
+        }
+    }
+}
+
+/// # The timer
+impl<T, R> KeyState<T, R> {
+    pub(crate) fn has_timer(&self) -> bool {
+        self.timer.is_set
+    }
+
+    /// Notes that the store may have a time for this key.
+    pub(crate) fn expect_timer(&mut self) {
+        self.timer.is_set = true;
+    }
+
+    /// Returns the time for which the scheduler has the timer.
+    pub(crate) fn wakes_at(&self) -> Option<u64> {
+        if let TimerPhase::Waiting(at) = self.timer.phase { Some(at) } else { None }
+    }
+
+    /// Evaluates the timer, whose `time` is that of [`value`](Self::value). If the key is in use, its user does that at
+    /// the end of its turn.
+    pub(crate) fn schedule(&mut self, time: Option<u64>, era: u32, has_store: bool) {
+        let is_in_use = matches!(self.phase, Phase::Lent(_) | Phase::Saving);
+        if is_in_use || self.timer.phase == TimerPhase::Queued {
+            return;
+        }
+        let is_current = self.has_value() && !self.is_outdated(era);
+        let is_ahead = has_store && self.is_changed();
+        let Timer { phase, is_set, attempts } = &mut self.timer;
+        let at = if is_current {
+            // Until the change is saved, the store may still have the former time.
+            *is_set = time.is_some() || (*is_set && is_ahead);
+            // The same time may be set again later, which is no repetition.
+            attempts.time.take_if(|_| !*is_set);
+            if time == attempts.time { time.map(|at| at.max(attempts.retry_at)) } else { time }
+        } else {
+            // The time is believed only once the key is loaded again.
+            *is_set &= has_store;
+            is_set.then_some(attempts.retry_at)
+        };
+        *phase = at.map_or(TimerPhase::Idle, TimerPhase::Waiting);
+    }
+
+    pub(crate) fn queue_timer(&mut self) {
+        self.timer.phase = TimerPhase::Queued;
+    }
+
+    /// Takes the timer out of the scheduler and of the key's queue.
+    pub(crate) fn unschedule(&mut self) {
+        self.timer.phase = TimerPhase::Idle;
+    }
+
+    /// Counts an attempt, which may begin with a load.
+    pub(crate) fn begin_attempt(&mut self, now: u64) {
+        let attempts = &mut self.timer.attempts;
+        attempts.count = attempts.count.saturating_add(1);
+        attempts.retry_at = now + back_off(attempts.count).as_nanos() as u64;
+    }
+
+    /// Begins the handler if the value's `time` has come.
+    pub(crate) fn fire(&mut self, time: Option<u64>, now: u64) -> Option<Attempt> {
+        let attempts = &mut self.timer.attempts;
+        let due = time.filter(|time| *time <= now);
+        let is_repeated = replace(&mut attempts.time, due) == due && due.is_some();
+        if !is_repeated {
+            attempts.count = 0;
+        }
+        due?;
+        self.begin_attempt(now);
+        Some(if is_repeated { Attempt::Repeated } else { Attempt::First })
+    }
+}
+
+/// Returns the wait after so many attempts for one time.
+fn back_off(attempts: u32) -> Duration {
+    let Some(doublings) = attempts.checked_sub(1) else { return Duration::ZERO };
+    MIN_BACK_OFF.saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_BACK_OFF)
+}
+
+const MIN_BACK_OFF: Duration = Duration::from_millis(100);
+const MAX_BACK_OFF: Duration = Duration::from_secs(10);
