@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod crash_loops;
+mod handlers;
 mod histories;
 mod operators;
 mod programs;
@@ -28,7 +29,7 @@ use std::{
 use rumormill::{
     Call, CallError, Never, Node, Placement, Readiness, Shards,
     protocol::ErrorKind,
-    shards::{Entry, Event, ShardClient, ShardsError},
+    shards::{Entry, Event, ShardClient, ShardsError, Value},
     testing::Cluster,
 };
 use rumormill_primitives::sync::Mutex;

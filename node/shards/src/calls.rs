@@ -1,8 +1,9 @@
 //! The path of a call or a stream to the value of its key.
 
-use std::{mem::replace, sync::Arc};
+use std::{mem::replace, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_primitives::task::boxed;
 use rumormill_protocol::{Call, Caller, LimitedCodec};
 use rumormill_transport_api::{NodeId, with_causes};
 use serde::de::DeserializeOwned;
@@ -14,11 +15,14 @@ use tracing::debug;
 
 use crate::{
     entry::Entry,
+    handling::{Grace, Handling},
     holder::Holder,
-    key::{Found, Lease},
+    key::{Cell, Found, Lease},
+    key_state::User,
     queue::usable,
     shards::Value,
     store::{self, Saved},
+    timers::fire_first,
     tokens::Access,
     wire::{CallHead, Status},
 };
@@ -44,7 +48,7 @@ where
     T: Value,
     C: Call,
     F: FnOnce(Entry<T>, C) -> R,
-    R: Future<Output = Result<C::Reply, C::Error>>,
+    R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
 {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
     let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: false };
@@ -52,10 +56,12 @@ where
         Ok(acquired) => acquired,
         Err(refusal) => return Ok(refusal),
     };
-    let encoded = match handler(entry, request).await {
-        Ok(reply) => codec.encode(&reply, Status::Replied.head()).map(Bytes::from).map(Ok),
-        Err(error) => codec.encode(&error, Vec::new()).map(Bytes::from).map(Err),
-    };
+    let begin = |entry| boxed(handler(entry, request));
+    let encoded =
+        match Handling::new(&holder, entry, Grace::FromDeadline(caller), begin).finish().await {
+            Ok(reply) => codec.encode(&reply, Status::Replied.head()).map(Bytes::from).map(Ok),
+            Err(error) => codec.encode(&error, Vec::new()).map(Bytes::from).map(Err),
+        };
     if let Some(saved) = saved
         && let Err(error) = saved.await.unwrap_or_else(|_| Err("its node has ended".into()))
     {
@@ -86,16 +92,21 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
         .decode(request)
         .map_err(|error| Status::InvalidRequest.with_body(error.to_string().as_bytes()))?;
     // Boxed, as the load is, since the future of each call is moved and few of them wait.
-    if !lease.has_turn && !Box::pin(wait_in_queue(&mut lease, name, bytes.len(), caller)).await {
-        return Err(Status::Busy.with_body(b"it has more calls than it can serve in time"));
+    if !lease.has_turn {
+        Box::pin(wait_in_queue(&mut lease, name, bytes.len(), caller)).await?;
     }
     let mut has_passed = false;
     loop {
         let now = Instant::now();
         let found = match lease.enter(now) {
             Found::Moved => return Err(not_here()),
-            Found::Value { has_store } if !(needs_saved_value && lease.has_round()) => {
-                let (entry, saved) = Entry::new(lease, has_store, Some((caller, name)), now);
+            Found::Value { is_timer_due: true, .. } => {
+                lease = Box::pin(wait_for_timer(lease, caller)).await?.ok_or_else(not_here)?;
+                continue;
+            }
+            Found::Value { has_store, .. } if !(needs_saved_value && lease.has_round()) => {
+                let (entry, saved) =
+                    Entry::new(lease, has_store, User::Handler(name), Some(caller), now);
                 return Ok((entry, saved, request));
             }
             // The save is queued already. A save for each such request would leave none for the writers to share.
@@ -112,28 +123,50 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
     }
 }
 
-/// Waits until a call has its turn, or its key is gone. Returns false if the call could not finish in time.
+/// Waits until a call has its turn, or its key is gone. Refuses a call that could not finish in time.
 async fn wait_in_queue<T>(
     lease: &mut Lease<T>,
     name: &'static str,
     len: usize,
     caller: Caller,
-) -> bool {
+) -> Result<(), Bytes> {
     let holder = lease.holder.clone();
+    let time_left = caller.time_left();
     {
         let total = &mut holder.table.lock().queued_bytes;
-        let now = Instant::now();
-        lease.queued = lease.cell.lock().queue.push(name, len, *total, caller.time_left(), now);
-        let Some(queued) = lease.queued else { return false };
+        lease.queued = lease.cell.lock().queue.push(name, len, *total, time_left, Instant::now());
+        let Some(queued) = lease.queued else { return Err(busy(&lease.cell, time_left)) };
         *total += queued.bytes;
     }
-    tokio::select! {
+    let can_finish = tokio::select! {
         biased;
-        turn = timeout(usable(caller.time_left()), lease.turn()) => {
+        turn = timeout(usable(time_left), lease.turn()) => {
             turn.is_ok() && lease.cell.lock().queue.can_finish(name, caller.time_left())
         }
         () = holder.closed.wait() => true,
-    }
+    };
+    can_finish.ok_or_else(|| busy(&lease.cell, time_left))
+}
+
+/// Lets the key's timer run before a call that has the turn. Refuses the call if that takes too long.
+async fn wait_for_timer<T: Value>(
+    lease: Lease<T>,
+    caller: Caller,
+) -> Result<Option<Lease<T>>, Bytes> {
+    let cell = lease.cell.clone();
+    let time_left = caller.time_left();
+    timeout(usable(time_left), fire_first(lease)).await.map_err(|_| busy(&cell, time_left))
+}
+
+/// Returns the reply to a call that had so much time, and cannot have its key. It names what hangs, if anything does.
+fn busy<T>(cell: &Cell<T>, time_left: Duration) -> Bytes {
+    let inner = cell.lock();
+    let time = inner.busy_since.elapsed();
+    let reason = match inner.state.activity().filter(|_| time >= time_left / 2) {
+        Some(activity) => format!("{activity} has been running for {:.1} s", time.as_secs_f64()),
+        None => "it has more calls than it can serve in time".into(),
+    };
+    Status::Busy.with_body(reason.as_bytes())
 }
 
 /// Returns the member that the caller of a key should try instead of this one. Without one, it has to wait.

@@ -10,6 +10,7 @@ use crate::{
     event::Event,
     holder::{Holder, Table, without_panic},
     key::{Cell, Lease, State},
+    key_state::User,
     tokens::OfferId,
     wire::Offered,
 };
@@ -148,7 +149,7 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
         let loser = if has_store {
             offered
         } else {
-            let own = lease.cell.lock().state.lend();
+            let own = lease.cell.lock().state.lend(User::Merge).map(|(value, _)| value);
             let (kept, loser) = match (own, offered, &merge) {
                 (Some(mut own), Some(offered), Some(merge)) => {
                     without_panic(|| merge(&mut own, offered)).unwrap_or_default();

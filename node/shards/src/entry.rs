@@ -4,6 +4,7 @@ use std::{
     fmt,
     ops::{Deref, DerefMut},
     sync::Arc,
+    thread::panicking,
     time::Duration,
 };
 
@@ -17,6 +18,7 @@ use tokio::{
 use crate::{
     holder::Holder,
     key::{Cell, Found, Lease},
+    key_state::{Loan, User},
     store::{Round, Saved},
     tokens::Access,
     waits::Latch,
@@ -28,12 +30,11 @@ use crate::{
 /// [saved](crate::Shards::save) if this was borrowed mutably or removed.
 pub struct Entry<T> {
     value: Option<T>,
-    is_changed: bool,
+    loan: Loan,
     /// It is `None` only during the drop.
     lease: Option<Lease<T>>,
     began: Instant,
-    /// The caller, and the name of its call.
-    call: Option<(Caller, &'static str)>,
+    caller: Option<Caller>,
     /// Releases the reply, if there is a store.
     reply: Option<oneshot::Sender<Saved>>,
     /// Limits the saves of the visit that has returned this.
@@ -67,23 +68,29 @@ impl<T> Entry<T> {
     pub(crate) fn new(
         lease: Lease<T>,
         has_store: bool,
-        call: Option<(Caller, &'static str)>,
+        user: User,
+        caller: Option<Caller>,
         began: Instant,
     ) -> (Self, Option<oneshot::Receiver<Saved>>) {
-        let value = lease.cell.lock().state.lend();
+        let lent = lease.cell.lock().state.lend(user);
+        let (value, loan) = lent.expect("invariant: a lease has entered for a value");
         let (reply, saved) = has_store.then(oneshot::channel).unzip();
         let lease = Some(lease);
         let entry = Self {
-            value,
-            is_changed: false,
+            value: Some(value),
+            loan,
             lease,
             began,
-            call,
+            caller,
             reply,
             visit_saves: None,
             on_release: None,
         };
         (entry, saved)
+    }
+
+    pub(crate) fn loan(&self) -> (Arc<Cell<T>>, Loan) {
+        (self.lease.as_ref().expect(HAS_LEASE).cell.clone(), self.loan)
     }
 
     /// Returns a receiver for the end of the value. It gets that when this is dropped, unless the key is removed.
@@ -100,7 +107,7 @@ impl<T> Entry<T> {
 
     /// The call for which a handler has got this; `None` for a timer and in a [`Visit`].
     pub fn caller(&self) -> Option<Caller> {
-        self.call.map(|(caller, _)| caller)
+        self.caller
     }
 
     /// Removes the key, and returns its value. [`save`](crate::Shards::save) gets `None`, and the next call for the
@@ -120,19 +127,19 @@ impl<T> Entry<T> {
         }
         let now = Instant::now();
         let time = now - self.began;
-        if let Some((caller, name)) = self.call {
+        if let (Some(caller), User::Handler(name)) = (self.caller, self.loan.user) {
             inner.used_at = now;
             if inner.users > 1 {
                 inner.queue.on_handled(name, time, caller.time_left());
             }
         }
-        let call = self.call;
-        let due = || now + call.map_or(Duration::ZERO, |(caller, _)| caller.time_left() / 4);
+        let caller = self.caller;
+        let due = || now + caller.map_or(Duration::ZERO, |caller| caller.time_left() / 4);
         let new_round = self.reply.is_some().then_some(|| {
             let _permit = self.visit_saves.take().and_then(|it| it.try_acquire_owned().ok());
             Box::new(Round { due: due(), replies: Vec::new(), _permit })
         });
-        let round = inner.state.release(self.value.take(), self.is_changed, new_round);
+        let round = inner.state.release(self.value.take(), new_round);
         let reply = self.reply.take()?;
         let Some(round) = round else {
             drop(reply.send(Ok(())));
@@ -156,6 +163,10 @@ impl<T> Drop for Entry<T> {
         if self.value.is_none() && self.reply.is_none() {
             let history = &mut holder.table.lock().partitions[*partition as usize].history;
             history.on_removed(&cell.key, holder.partitions);
+        }
+        if self.loan.is_writing && panicking() {
+            let reason = format!("{} has not ended; what it has changed stays", self.loan.user);
+            holder.warn_of_key(&cell.key, "a handler has panicked", &reason);
         }
         let begin_save = holder.begin_save;
         match self.release(cell) {
@@ -214,7 +225,7 @@ impl<T> Visit<T> {
             };
             let now = Instant::now();
             let (has_store, lease) = match lease.map(|mut lease| (lease.enter(now), lease)) {
-                Some((Found::Value { has_store }, lease)) => (has_store, lease),
+                Some((Found::Value { has_store, .. }, lease)) => (has_store, lease),
                 Some((Found::Inherited, lease)) => (true, lease),
                 Some((Found::Nothing, _)) => continue,
                 Some((Found::Moved, _)) | None => {
@@ -222,7 +233,7 @@ impl<T> Visit<T> {
                     continue;
                 }
             };
-            let mut entry = Entry::new(lease, has_store, None, now).0;
+            let mut entry = Entry::new(lease, has_store, User::Visit, None, now).0;
             entry.visit_saves = Some(self.saves.clone());
             return Some(entry);
         }
@@ -245,7 +256,10 @@ impl<T> Deref for Entry<T> {
 
 impl<T> DerefMut for Entry<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.is_changed = true;
+        if !self.loan.is_writing {
+            self.loan.is_writing = true;
+            self.lease.as_ref().expect(HAS_LEASE).cell.lock().state.on_write();
+        }
         self.value.as_mut().expect(HAS_VALUE)
     }
 }

@@ -54,6 +54,8 @@ pub struct Stats {
     pub timers: usize,
     /// How often the handler of a timer has begun.
     pub fired_timers: u64,
+    /// The handlers that were cancelled while they had their key, and all cancelled timers.
+    pub cancelled_handlers: u64,
     /// Only if the placement is that of a singleton.
     #[doc(hidden)]
     pub singleton: Option<SingletonStats>,

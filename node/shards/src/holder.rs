@@ -18,14 +18,14 @@ use rumormill_primitives::{
 };
 use rumormill_protocol::Protocols;
 use rumormill_state::{ClusterState, Member, Owners, Placement};
-use rumormill_transport_api::NodeId;
+use rumormill_transport_api::{NodeId, excerpt};
 use tokio::{
     runtime::Handle,
     sync::{Notify, Semaphore, watch},
     task::JoinHandle,
     time::Instant,
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::{
     absences::Absences,
@@ -94,7 +94,8 @@ pub(crate) struct Table<T> {
     /// Whether the member has asked for the partitions that it lacks under the present owners.
     pub(crate) has_searched: bool,
     pub(crate) absences: Absences,
-    pub(crate) failed_saves: LogLimiter<()>,
+    /// Limits the warnings that name a key, by their text.
+    warnings: LogLimiter<&'static str>,
     pub(crate) stats: Stats,
 }
 
@@ -119,6 +120,20 @@ impl<T> Holder<T> {
         if let Some(on_event) = on_event {
             without_panic(|| on_event(event)).unwrap_or_default();
         }
+    }
+
+    /// Logs a problem of one key. Most of its repetitions are only counted, since all keys may have it.
+    pub(crate) fn warn_of_key(&self, key: &str, problem: &'static str, reason: &str) {
+        let unlogged = self.table.lock().warnings.admit(problem, Instant::now());
+        let placement = &*self.name;
+        match unlogged {
+            Some(more) => warn!(placement, key = excerpt(key), reason, "{problem}{more}"),
+            None => debug!(placement, key = excerpt(key), reason, "{problem}"),
+        }
+    }
+
+    pub(crate) fn count_cancelled(&self) {
+        self.table.lock().stats.cancelled_handlers += 1;
     }
 
     /// Returns the epoch of a live member.
@@ -199,7 +214,7 @@ impl<T> Table<T> {
             stuck: BTreeSet::new(),
             has_searched: false,
             absences: Absences::default(),
-            failed_saves: LogLimiter::new(1),
+            warnings: LogLimiter::new(MAX_WARNING_KINDS),
             stats: Stats::default(),
         }
     }
@@ -258,3 +273,5 @@ pub(crate) fn tag(name: &str) -> String {
 
 /// No preset reports a member failed that was silent for only so long.
 const MAX_PAUSE: Duration = Duration::from_secs(3);
+/// More than the texts that `warn_of_key` gets.
+const MAX_WARNING_KINDS: usize = 8;

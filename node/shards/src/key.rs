@@ -6,7 +6,7 @@ use std::{mem::take, sync::Arc, time::Duration};
 
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{Semaphore, SemaphorePermit, oneshot},
     time::Instant,
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct Inner<T> {
     pub(crate) state: State<T>,
     pub(crate) users: u32,
     pub(crate) used_at: Instant,
+    /// When the last handler, load or save has begun.
+    pub(crate) busy_since: Instant,
     pub(crate) queue: Queue,
     /// Set when the value ends. Each stream that has read the value has a reference.
     pub(crate) streams: Option<Arc<Latch>>,
@@ -48,6 +50,10 @@ pub(crate) struct Lease<T> {
     pub(crate) has_turn: bool,
     /// Whether it keeps the partition from being frozen.
     has_entered: bool,
+    /// How often the key's timer had run when this user arrived.
+    timer_runs: u32,
+    /// The user to which the turn goes back, ahead of the queue.
+    lender: Option<(Box<Self>, oneshot::Sender<Box<Self>>)>,
 }
 
 /// What a user finds in its turn.
@@ -60,13 +66,22 @@ pub(crate) enum Found {
     Inherited,
     Value {
         has_store: bool,
+        /// Whether the timer has to run first. No user waits for it twice, so it cannot block its key.
+        is_timer_due: bool,
     },
 }
 
 impl<T> Cell<T> {
     pub(crate) fn new(key: &str, state: State<T>) -> Arc<Self> {
-        let used_at = Instant::now();
-        let inner = Inner { state, users: 0, used_at, queue: Queue::default(), streams: None };
+        let now = Instant::now();
+        let inner = Inner {
+            state,
+            users: 0,
+            used_at: now,
+            busy_since: now,
+            queue: Queue::default(),
+            streams: None,
+        };
         Arc::new(Self { key: key.into(), turn: Semaphore::new(1), inner: Mutex::new(inner) })
     }
 
@@ -134,6 +149,7 @@ impl<T> Lease<T> {
         debug_assert!(self.has_turn);
         let era = table.partitions[self.partition as usize].era;
         let mut inner = self.cell.lock();
+        inner.busy_since = now;
         outdated = inner.state.refresh(era);
         if outdated.is_some() {
             inner.end_streams();
@@ -145,10 +161,26 @@ impl<T> Lease<T> {
         self.has_entered = true;
         let has_store = table.save.is_some();
         if has_store && inner.state.is_inherited() {
-            Found::Inherited
-        } else {
-            Found::Value { has_store }
+            return Found::Inherited;
         }
+        let is_timer_due = inner.state.timer_runs() == self.timer_runs
+            && table.timers.as_ref().is_some_and(|timers| timers.is_due(&inner.state));
+        Found::Value { has_store, is_timer_due }
+    }
+
+    /// Whether the key's timer has run since this user arrived.
+    pub(crate) fn has_timer_run(&self) -> bool {
+        self.cell.lock().state.timer_runs() != self.timer_runs
+    }
+
+    /// Lets a new user go first. The receiver gets this one back, with the turn, when the new one has ended.
+    pub(crate) fn lend_turn(self) -> (Self, oneshot::Receiver<Box<Self>>) {
+        debug_assert!(self.has_turn);
+        let mut first = Self::of(&self.holder, self.partition, self.cell.clone());
+        let (sender, receiver) = oneshot::channel();
+        first.has_turn = true;
+        first.lender = Some((Box::new(self), sender));
+        (first, receiver)
     }
 
     /// Lets the users that are queued go first, and waits for another turn.
@@ -171,10 +203,27 @@ impl<T> Lease<T> {
         partition: u32,
         key: &str,
     ) -> Self {
-        let cell = table.cell(partition, key);
-        cell.lock().users += 1;
+        Self::of(holder, partition, table.cell(partition, key))
+    }
+
+    fn of(holder: &Arc<Holder<T>>, partition: u32, cell: Arc<Cell<T>>) -> Self {
+        let timer_runs = {
+            let mut inner = cell.lock();
+            inner.users += 1;
+            inner.state.timer_runs()
+        };
         let has_turn = cell.turn.try_acquire().map(SemaphorePermit::forget).is_ok();
-        Self { holder: holder.clone(), partition, cell, queued: None, has_turn, has_entered: false }
+        let holder = holder.clone();
+        Self {
+            holder,
+            partition,
+            cell,
+            queued: None,
+            has_turn,
+            has_entered: false,
+            timer_runs,
+            lender: None,
+        }
     }
 
     fn exit(&self, table: &mut Table<T>) {
@@ -193,6 +242,9 @@ impl<T> Drop for Lease<T> {
             inner.queue.remove(queued);
         }
         inner.users -= 1;
+        if self.has_turn {
+            inner.state.end_turn(|| self.holder.clock.unix_nanos());
+        }
         // A user that was given the turn may end before it notices that.
         if self.has_turn || inner.users == 0 {
             table.schedule(self.partition, &self.cell, &mut inner.state);
@@ -207,7 +259,11 @@ impl<T> Drop for Lease<T> {
         if self.has_entered {
             self.exit(&mut table);
         }
-        if self.has_turn {
+        if let Some((lender, sender)) = self.lender.take() {
+            // If its caller has given up, the lender is dropped here, and takes the locks itself.
+            drop((inner, table));
+            drop(sender.send(lender));
+        } else if self.has_turn {
             self.cell.turn.add_permits(1);
         }
     }

@@ -11,14 +11,35 @@
 //!
 //! Only the user that has the key's turn changes the phase. All times are nanoseconds since 1970.
 
-use std::{mem::replace, time::Duration};
+use std::{fmt, mem::replace, time::Duration};
 
 /// One key with a value `T`. `R` is a *round*: the calls whose replies wait for the next save.
 pub(crate) struct KeyState<T, R> {
     phase: Phase<T, R>,
     /// The era of the partition in which the value has arrived, or its load has begun.
     era: u32,
+    /// The number of the last loan.
+    loans: u32,
     timer: Timer,
+}
+
+/// One use of the value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Loan {
+    number: u32,
+    pub(crate) user: User,
+    /// Whether the user has borrowed the value mutably.
+    pub(crate) is_writing: bool,
+}
+
+/// What borrows a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum User {
+    /// The handler of the call or the stream with this name.
+    Handler(&'static str),
+    Merge,
+    Timer,
+    Visit,
 }
 
 /// How a save has ended.
@@ -42,7 +63,7 @@ enum Phase<T, R> {
     Absent,
     Idle(T, Changes<R>),
     /// A user has taken the value out.
-    Lent(Changes<R>),
+    Lent(Loan, Changes<R>),
     /// A handler has removed the key, and the store still has it.
     Removed(R),
     Saving,
@@ -63,6 +84,8 @@ struct Timer {
     /// Whether the value or the store has a time. Such a key is loaded again without a call.
     is_set: bool,
     attempts: Attempts,
+    /// How often the handler has ended. It wraps around.
+    runs: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,6 +96,10 @@ enum TimerPhase {
     Waiting(u64),
     /// The scheduler has queued it at its key.
     Queued,
+    /// It has the turn, and loads the key.
+    Loading,
+    /// It has the turn, for its handler and the save that follows.
+    Running,
 }
 
 /// The attempts to load a key for its timer, and to run the handler.
@@ -88,7 +115,7 @@ struct Attempts {
 /// # The value
 impl<T, R> KeyState<T, R> {
     pub(crate) fn absent() -> Self {
-        Self { phase: Phase::Absent, era: 0, timer: Timer::default() }
+        Self { phase: Phase::Absent, era: 0, loans: 0, timer: Timer::default() }
     }
 
     /// Returns a key that another member has handed over.
@@ -110,7 +137,7 @@ impl<T, R> KeyState<T, R> {
     pub(crate) fn is_changed(&self) -> bool {
         !matches!(
             self.phase,
-            Phase::Absent | Phase::Idle(_, Changes::None) | Phase::Lent(Changes::None)
+            Phase::Absent | Phase::Idle(_, Changes::None) | Phase::Lent(_, Changes::None)
         )
     }
 
@@ -118,7 +145,7 @@ impl<T, R> KeyState<T, R> {
     pub(crate) fn is_inherited(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Idle(_, Changes::Acked) | Phase::Lent(Changes::Acked) | Phase::Saving
+            Phase::Idle(_, Changes::Acked) | Phase::Lent(_, Changes::Acked) | Phase::Saving
         )
     }
 
@@ -135,7 +162,7 @@ impl<T, R> KeyState<T, R> {
     pub(crate) fn round(&mut self) -> Option<&mut R> {
         match &mut self.phase {
             Phase::Idle(_, Changes::Pending(round))
-            | Phase::Lent(Changes::Pending(round))
+            | Phase::Lent(_, Changes::Pending(round))
             | Phase::Removed(round) => Some(round),
             _ => None,
         }
@@ -157,18 +184,46 @@ impl<T, R> KeyState<T, R> {
 
     /// Takes the value out for good, unless a user has it.
     pub(crate) fn take(&mut self) -> Option<T> {
-        let value = self.lend()?;
+        let (value, _) = self.lend(User::Visit)?;
         self.phase = Phase::Absent;
         Some(value)
     }
 
-    pub(crate) fn lend(&mut self) -> Option<T> {
-        let (phase, value) = match replace(&mut self.phase, Phase::Absent) {
-            Phase::Idle(value, changes) => (Phase::Lent(changes), Some(value)),
-            phase => (phase, None),
-        };
-        self.phase = phase;
-        value
+    pub(crate) fn lend(&mut self, user: User) -> Option<(T, Loan)> {
+        match replace(&mut self.phase, Phase::Absent) {
+            Phase::Idle(value, changes) => {
+                self.loans = self.loans.wrapping_add(1);
+                let loan = Loan { number: self.loans, user, is_writing: false };
+                self.phase = Phase::Lent(loan, changes);
+                Some((value, loan))
+            }
+            phase => {
+                self.phase = phase;
+                None
+            }
+        }
+    }
+
+    /// Notes that the user has borrowed the lent value mutably.
+    pub(crate) fn on_write(&mut self) {
+        let Phase::Lent(loan, _) = &mut self.phase else { unreachable!("{IS_LENT}") };
+        loan.is_writing = true;
+    }
+
+    /// Returns a loan as it is now, unless it has ended.
+    pub(crate) fn current(&self, loan: Loan) -> Option<Loan> {
+        let Phase::Lent(current, _) = self.phase else { return None };
+        (current.number == loan.number).then_some(current)
+    }
+
+    /// Names what has the turn of a key that is in use.
+    pub(crate) fn activity(&self) -> Option<String> {
+        match &self.phase {
+            Phase::Absent => Some("its load".into()),
+            Phase::Idle(..) => None,
+            Phase::Lent(loan, _) => Some(loan.user.to_string()),
+            Phase::Removed(_) | Phase::Saving => Some("its save".into()),
+        }
     }
 
     /// Takes a lent value back; `None` removes the key. With a store, `new_round` opens a round if one is needed.
@@ -176,18 +231,17 @@ impl<T, R> KeyState<T, R> {
     pub(crate) fn release(
         &mut self,
         value: Option<T>,
-        is_changed: bool,
         new_round: Option<impl FnOnce() -> R>,
     ) -> Option<&mut R> {
-        let Phase::Lent(changes) = replace(&mut self.phase, Phase::Absent) else {
-            unreachable!("invariant: only a lent value is released");
+        let Phase::Lent(loan, changes) = replace(&mut self.phase, Phase::Absent) else {
+            unreachable!("{IS_LENT}");
         };
         let changes = match (changes, new_round) {
             // A reader in an open round has seen its changes, so its reply waits, too.
             (Changes::Pending(round), _) => Changes::Pending(round),
             // With a store, only a visit gets such a value. A round would drop it if its one save fails.
             (Changes::Acked, _) if value.is_some() => Changes::Acked,
-            (Changes::None, _) if value.is_some() && !is_changed => Changes::None,
+            (Changes::None, _) if value.is_some() && !loan.is_writing => Changes::None,
             (_, Some(new_round)) => Changes::Pending(new_round()),
             (_, None) => Changes::Acked,
         };
@@ -201,7 +255,7 @@ impl<T, R> KeyState<T, R> {
 
     /// Keeps this one of two copies, at a holder without a store.
     pub(crate) fn on_reconciled(&mut self, value: Option<T>) {
-        debug_assert!(matches!(self.phase, Phase::Absent | Phase::Lent(_)));
+        debug_assert!(matches!(self.phase, Phase::Absent | Phase::Lent(..)));
         self.phase = value.map_or(Phase::Absent, |value| Phase::Idle(value, Changes::Acked));
     }
 
@@ -246,13 +300,13 @@ impl<T, R> KeyState<T, R> {
     /// Evaluates the timer, whose `time` is that of [`value`](Self::value). If the key is in use, its user does that at
     /// the end of its turn.
     pub(crate) fn schedule(&mut self, time: Option<u64>, era: u32, has_store: bool) {
-        let is_in_use = matches!(self.phase, Phase::Lent(_) | Phase::Saving);
-        if is_in_use || self.timer.phase == TimerPhase::Queued {
+        let is_in_use = matches!(self.phase, Phase::Lent(..) | Phase::Saving);
+        if is_in_use || !matches!(self.timer.phase, TimerPhase::Idle | TimerPhase::Waiting(_)) {
             return;
         }
         let is_current = self.has_value() && !self.is_outdated(era);
         let is_ahead = has_store && self.is_changed();
-        let Timer { phase, is_set, attempts } = &mut self.timer;
+        let Timer { phase, is_set, attempts, .. } = &mut self.timer;
         let at = if is_current {
             // Until the change is saved, the store may still have the former time.
             *is_set = time.is_some() || (*is_set && is_ahead);
@@ -276,32 +330,65 @@ impl<T, R> KeyState<T, R> {
         self.timer.phase = TimerPhase::Idle;
     }
 
-    /// Counts an attempt, which may begin with a load.
-    pub(crate) fn begin_attempt(&mut self, now: u64) {
-        let attempts = &mut self.timer.attempts;
-        attempts.count = attempts.count.saturating_add(1);
-        attempts.retry_at = now + back_off(attempts.count).as_nanos() as u64;
+    /// Returns a number that changes each time the timer's handler has ended.
+    pub(crate) fn timer_runs(&self) -> u32 {
+        self.timer.runs
     }
 
-    /// Begins the handler if the value's `time` has come.
+    /// Whether the handler has to run for the value's `time`. It does not during its back-off.
+    pub(crate) fn is_timer_due(&self, time: u64, now: u64) -> bool {
+        let attempts = &self.timer.attempts;
+        time <= now && (attempts.time != Some(time) || attempts.retry_at <= now)
+    }
+
+    /// Begins an attempt with a load, since the time is not known without the value.
+    pub(crate) fn load_for_timer(&mut self) {
+        self.timer.phase = TimerPhase::Loading;
+    }
+
+    /// Begins the handler if it is due for the value's `time`.
     pub(crate) fn fire(&mut self, time: Option<u64>, now: u64) -> Option<Attempt> {
-        let attempts = &mut self.timer.attempts;
-        let due = time.filter(|time| *time <= now);
-        let is_repeated = replace(&mut attempts.time, due) == due && due.is_some();
-        if !is_repeated {
-            attempts.count = 0;
+        if time.is_none_or(|time| time > now) {
+            // The key has been loaded, and has a later time or none. So no attempt has failed.
+            self.timer.attempts = Attempts::default();
+            self.timer.phase = TimerPhase::Idle;
         }
-        due?;
-        self.begin_attempt(now);
-        Some(if is_repeated { Attempt::Repeated } else { Attempt::First })
+        time.filter(|time| self.is_timer_due(*time, now))?;
+        self.timer.phase = TimerPhase::Running;
+        if self.timer.attempts.time == time {
+            return Some(Attempt::Repeated);
+        }
+        self.timer.attempts = Attempts { time, ..Attempts::default() };
+        Some(Attempt::First)
+    }
+
+    /// Ends a turn. If it was the timer's, its back-off begins now, however long the attempt has taken.
+    pub(crate) fn end_turn(&mut self, now: impl FnOnce() -> u64) {
+        let Timer { phase, attempts, runs, .. } = &mut self.timer;
+        match phase {
+            TimerPhase::Running => *runs = runs.wrapping_add(1),
+            TimerPhase::Loading => (),
+            TimerPhase::Idle | TimerPhase::Waiting(_) | TimerPhase::Queued => return,
+        }
+        *phase = TimerPhase::Idle;
+        let back_off = MIN_BACK_OFF.saturating_mul(2_u32.saturating_pow(attempts.count));
+        attempts.retry_at = now() + back_off.min(MAX_BACK_OFF).as_nanos() as u64;
+        attempts.count = attempts.count.saturating_add(1);
     }
 }
 
-/// Returns the wait after so many attempts for one time.
-fn back_off(attempts: u32) -> Duration {
-    let Some(doublings) = attempts.checked_sub(1) else { return Duration::ZERO };
-    MIN_BACK_OFF.saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_BACK_OFF)
+impl fmt::Display for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Handler(name) => write!(f, "the handler of '{name}'"),
+            Self::Merge => f.write_str("its merge"),
+            Self::Timer => f.write_str("its timer"),
+            Self::Visit => f.write_str("a visit"),
+        }
+    }
 }
 
+const IS_LENT: &str = "invariant: a value stays lent until its user releases it";
+/// The waits before a timer is tried again for the same time.
 const MIN_BACK_OFF: Duration = Duration::from_millis(100);
 const MAX_BACK_OFF: Duration = Duration::from_secs(10);

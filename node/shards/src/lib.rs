@@ -41,6 +41,7 @@ mod calls;
 mod copies;
 mod driver;
 mod hand_over;
+mod handling;
 mod holder;
 mod key;
 mod leave;

@@ -93,8 +93,9 @@ impl<T: Value> Shards<T> {
     /// Serves the calls of type `C`. The handler runs at the member that holds the key, for one call of a key at a
     /// time, and for different keys at once. It is cloned for each call.
     ///
-    /// The future of a handler is dropped when the deadline of its call passes. What it has changed until then, or
-    /// until a panic, stays. A call that the queue of its key would make late fails with `Busy`.
+    /// The future of a handler is dropped 5 s after the deadline of its call. What it has changed until then, or
+    /// until a panic, stays, and a warning names the key. A call that the queue of its key would make late fails
+    /// with `Busy`.
     ///
     /// Each call counts as a change for [`save`](Self::save). Serve those that only read with
     /// [`serve_entry`](Self::serve_entry).
@@ -115,6 +116,7 @@ impl<T: Value> Shards<T> {
     }
 
     /// As [`serve`](Self::serve), for a handler that needs the key or the caller, removes the key, or only reads.
+    /// One that has not borrowed its entry mutably is dropped at the deadline of its call.
     ///
     /// ```
     /// # use rumormill::shards::Shards;
@@ -184,8 +186,8 @@ impl<T: Value> Shards<T> {
     /// Gives each key a timer. `time` returns when it is due, or `None` for no timer. It is evaluated after each load,
     /// handler and hand-over, so it has to be quick, and must not call these shards.
     ///
-    /// When that time has come by the node's clock, `handler` runs in the key's queue, for at most a minute. It has to
-    /// clear or move the time, or remove the key. If it does not, or if its change cannot be saved, it runs again after
+    /// When that time has come by the node's clock, `handler` runs before the key's calls, for at most a minute. It has
+    /// to clear or move the time, or remove the key. If it does not, or if its change cannot be saved, it runs again after
     /// a back-off of up to 10 s. A key with a timer is not evicted.
     ///
     /// ```

@@ -7,13 +7,13 @@ use std::{future::poll_fn, mem::take, sync::Arc, task::Poll, time::Duration};
 use rumormill_endpoint::Retry;
 use rumormill_primitives::task::boxed;
 use rumormill_protocol::Codec;
-use rumormill_transport_api::{excerpt, with_causes};
+use rumormill_transport_api::with_causes;
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     task::{JoinSet, coop::consume_budget},
     time::{Instant, sleep_until, timeout},
 };
-use tracing::{Instrument, debug, warn};
+use tracing::Instrument;
 
 use crate::{
     event::Event,
@@ -183,7 +183,11 @@ fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
 async fn save<T: Value>(lease: &Lease<T>) {
     let Lease { holder, cell, .. } = lease;
     let save = holder.table.lock().save.clone().expect("invariant: `save` is never unset");
-    let (mut value, round) = cell.lock().state.begin_save();
+    let (mut value, round) = {
+        let mut inner = cell.lock();
+        inner.busy_since = Instant::now();
+        inner.state.begin_save()
+    };
     // The changes of a round are not acknowledged yet, and its callers wait. An inherited value has no other copy.
     let attempts = if round.is_some() { 1 } else { MAX_INHERITED_ATTEMPTS };
     // A failed attempt may have changed it, as by raising its version, so the next one begins with a copy.
@@ -238,13 +242,8 @@ fn count<T>(holder: &Holder<T>, key: &str, saved: &Saved) {
     let mut table = holder.table.lock();
     let Err(error) = saved else { return table.stats.saves += 1 };
     table.stats.failed_saves += 1;
-    let unlogged = table.failed_saves.admit((), Instant::now());
     drop(table);
-    let placement = &*holder.name;
-    match unlogged {
-        Some(more) => warn!(placement, key = excerpt(key), error, "a key cannot be saved{more}"),
-        None => debug!(placement, key = excerpt(key), error, "a key cannot be saved"),
-    }
+    holder.warn_of_key(key, "a key cannot be saved", error);
 }
 
 /// How long a load or a save may take, so that a dead connection to the store does not block its key for good.

@@ -4,6 +4,7 @@
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use rumormill_primitives::task::boxed;
 use rumormill_protocol::{CallError, Caller, Error, ErrorKind, ItemSender, StreamCall};
 use rumormill_transport_api::excerpt;
 use tokio::{task::coop::unconstrained, time::timeout};
@@ -12,6 +13,7 @@ use tracing::{debug, warn};
 use crate::{
     calls::{Request, acquire},
     entry::Entry,
+    handling::{Grace, Handling},
     holder::Holder,
     shards::Value,
     wire::Status,
@@ -29,7 +31,7 @@ where
     T: Value,
     C: StreamCall,
     F: FnOnce(Entry<T>, C, ItemSender<C::Item>) -> R,
-    R: Future<Output = Result<(), CallError<C::Error>>>,
+    R: Future<Output = Result<(), CallError<C::Error>>> + Send + 'static,
 {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
     let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: true };
@@ -60,9 +62,10 @@ where
     };
     // A handler that uses up the budget of its task must not hide the end.
     let mut ending = pin!(unconstrained(ending));
+    let begin = |entry| boxed(handler(entry, request, items));
     let result = tokio::select! {
         biased;
-        result = handler(entry, request, items) => result,
+        result = Handling::new(&holder, entry, Grace::FromNow, begin).finish() => result,
         error = &mut ending => return Err(error.into()),
     };
     let is_saved = async {

@@ -12,23 +12,20 @@ use std::{
 };
 
 use rumormill_endpoint::Clock;
-use rumormill_primitives::{
-    LogLimiter,
-    task::{Boxed, boxed},
-};
-use rumormill_transport_api::{excerpt, with_causes};
+use rumormill_primitives::task::{Boxed, boxed};
+use rumormill_transport_api::with_causes;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
     task::coop::consume_budget,
     time::{Instant, timeout},
 };
-use tracing::{debug, warn};
 
 use crate::{
     entry::Entry,
+    handling::{Grace, Handling},
     holder::{BoxError, Holder, Table, without_panic},
     key::{Cell, Found, Lease, State},
-    key_state::Attempt,
+    key_state::{Attempt, User},
     shards::Value,
     store,
     tokens::Access,
@@ -44,7 +41,8 @@ pub(crate) struct Timers<T> {
     /// When the scheduler wakes, unless `sooner` is notified.
     wakes_at: u64,
     sooner: Arc<Notify>,
-    repetitions: LogLimiter<()>,
+    /// Counts the timers that use the store.
+    storing: Arc<Semaphore>,
 }
 
 type TimeFn<T> = dyn Fn(&T) -> Option<SystemTime> + Send + Sync;
@@ -62,7 +60,7 @@ impl<T> Timers<T> {
             waiting: BTreeSet::new(),
             wakes_at: 0,
             sooner: Arc::default(),
-            repetitions: LogLimiter::new(1),
+            storing: Arc::new(Semaphore::new(MAX_STORING)),
         }
     }
 
@@ -70,6 +68,11 @@ impl<T> Timers<T> {
         let time = without_panic(|| (self.time)(value)).ok()??;
         let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         Some(nanos.try_into().unwrap_or(u64::MAX))
+    }
+
+    pub(crate) fn is_due(&self, state: &State<T>) -> bool {
+        let time = state.value().and_then(|value| self.time_of(value));
+        time.is_some_and(|time| state.is_timer_due(time, self.clock.unix_nanos()))
     }
 
     /// Changes the state of a key, and moves its timer among the waiting ones accordingly.
@@ -108,6 +111,18 @@ impl<T> Table<T> {
         timers.update(partition, &cell.key, state, |state| state.schedule(time, era, has_store));
     }
 
+    /// Changes the timer of a key in its turn. `change` gets the time of the value.
+    fn update_timer<R>(
+        &mut self,
+        Lease { partition, cell, .. }: &Lease<T>,
+        change: impl FnOnce(&mut State<T>, Option<u64>) -> R,
+    ) -> R {
+        let timers = self.timers.as_mut().expect(IS_SET);
+        let state = &mut cell.lock().state;
+        let time = state.value().and_then(|value| timers.time_of(value));
+        timers.update(*partition, &cell.key, state, |state| change(state, time))
+    }
+
     pub(crate) fn waiting_timers(&self) -> usize {
         self.timers.as_ref().map_or(0, |timers| timers.waiting.len())
     }
@@ -137,8 +152,12 @@ impl<T> Table<T> {
 
 /// Starts the timers that are due. Never returns.
 pub(crate) async fn run<T: Value>(holder: Arc<Holder<T>>) {
-    let [running, storing] = [MAX_RUNNING, MAX_STORING].map(|max| Arc::new(Semaphore::new(max)));
-    let sooner = holder.table.lock().timers.as_ref().expect(IS_SET).sooner.clone();
+    let running = Arc::new(Semaphore::new(MAX_RUNNING));
+    let (sooner, storing) = {
+        let table = holder.table.lock();
+        let timers = table.timers.as_ref().expect(IS_SET);
+        (timers.sooner.clone(), timers.storing.clone())
+    };
     loop {
         let changed = holder.changed.notified();
         drop(running.acquire().await);
@@ -149,7 +168,7 @@ pub(crate) async fn run<T: Value>(holder: Arc<Holder<T>>) {
             // A timer that waits for a busy key must not keep those of other keys from running.
             let permits = [&running, &storing]
                 .map(|it| it.clone().try_acquire_owned().ok().filter(|_| lease.has_turn));
-            holder.clone().spawn(boxed(fire(lease, permits, storing.clone())));
+            holder.clone().spawn(boxed(fire_in_turn(lease, permits)));
         }
         consume_budget().await;
         let woken = async {
@@ -188,52 +207,66 @@ fn take_due<T>(holder: &Arc<Holder<T>>, max: usize) -> (Vec<Lease<T>>, Duration)
     (due.into_iter().map(queue).collect(), Duration::from_nanos(wait))
 }
 
-/// Runs the handler in the key's turn, if the timer is still due then. The end of that turn schedules it again.
+/// Runs a due timer in the turn of a call. Returns that call's lease afterwards, still with the turn.
+pub(crate) async fn fire_first<T: Value>(lease: Lease<T>) -> Option<Lease<T>> {
+    let (first, lender) = lease.lend_turn();
+    first.holder.clone().spawn(boxed(fire(first, None)));
+    lender.await.ok().map(|lease| *lease)
+}
+
+/// Waits for the turn of a timer that the scheduler has queued.
+async fn fire_in_turn<T: Value>(
+    mut lease: Lease<T>,
+    [_running, store_permit]: [Option<OwnedSemaphorePermit>; 2],
+) -> Option<()> {
+    lease.turn().await;
+    // A call ahead of it has let the timer go first, and that run has scheduled it again.
+    if lease.has_timer_run() {
+        return None;
+    }
+    lease.holder.table.lock().update_timer(&lease, |state, _| state.unschedule());
+    fire(lease, store_permit).await
+}
+
+/// Runs the handler in the key's turn, if the timer is still due. The end of that turn schedules it again.
 async fn fire<T: Value>(
     mut lease: Lease<T>,
-    [_running, mut store_permit]: [Option<OwnedSemaphorePermit>; 2],
-    storing: Arc<Semaphore>,
+    mut store_permit: Option<OwnedSemaphorePermit>,
 ) -> Option<()> {
-    let (holder, cell) = (lease.holder.clone(), lease.cell.clone());
-    lease.turn().await;
-    cell.lock().state.unschedule();
+    let holder = lease.holder.clone();
+    let cell = lease.cell.clone();
+    let warn_of_repetition =
+        |why: &str| holder.warn_of_key(&cell.key, "a timer is tried again", why);
     let has_store = loop {
         let found = match lease.enter(Instant::now()) {
             Found::Moved => return None,
-            Found::Value { has_store } => break has_store,
+            Found::Value { has_store, .. } => break has_store,
             // A call that was queued earlier has removed the key.
             Found::Nothing if !cell.lock().state.has_timer() => return None,
             found => found,
         };
-        cell.lock().state.begin_attempt(holder.clock.unix_nanos());
-        let report = |error: &BoxError| warn_of_repetition(&holder, &cell, &with_causes(&**error));
+        holder.table.lock().update_timer(&lease, |state, _| state.load_for_timer());
+        let report = |error: &BoxError| warn_of_repetition(&with_causes(&**error));
         lease = store::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
     };
-    let (handler, attempt) = {
+    let (attempt, handler, storing) = {
         let mut table = holder.table.lock();
-        let timers = table.timers.as_mut().expect(IS_SET);
-        let state = &mut cell.lock().state;
-        let attempt = state.fire(timers.time_of(state.value()?), holder.clock.unix_nanos())?;
-        let handler = timers.handler.clone();
+        let now = holder.clock.unix_nanos();
+        let attempt = table.update_timer(&lease, |state, time| state.fire(time, now))?;
         table.stats.fired_timers += 1;
-        (handler, attempt)
+        let timers = table.timers.as_ref().expect(IS_SET);
+        (attempt, timers.handler.clone(), timers.storing.clone())
     };
     if attempt == Attempt::Repeated {
-        warn_of_repetition(
-            &holder,
-            &cell,
-            "its handler has not changed the time, or that was not saved",
-        );
+        warn_of_repetition("its handler has not changed the time, or that was not saved");
     }
-    let (entry, saved) = Entry::new(lease, has_store, None, Instant::now());
+    let (entry, saved) = Entry::new(lease, has_store, User::Timer, None, Instant::now());
     store_permit.take_if(|_| !has_store);
-    let mut handling = handler(entry);
+    let mut handling = Box::pin(Handling::new(&holder, entry, Grace::None, &*handler).finish());
     if timeout(QUICK_HANDLER, &mut handling).await.is_err() {
         // A slow handler must not hold up the timers of other keys.
         store_permit = None;
-        if timeout(HANDLER_TIMEOUT, handling).await.is_err() {
-            debug!(key = excerpt(&cell.key), "the handler of a timer was dropped");
-        }
+        drop(timeout(HANDLER_TIMEOUT, handling).await);
     }
     let saved = saved?;
     // The save has begun. Without a permit, it waits for one beside that, and so keeps further timers from starting.
@@ -245,20 +278,6 @@ async fn fire<T: Value>(
         biased;
         _ = saved => Some(()),
         never = counted => never,
-    }
-}
-
-fn warn_of_repetition<T>(holder: &Holder<T>, cell: &Cell<T>, reason: &str) {
-    let mut table = holder.table.lock();
-    let unlogged = table.timers.as_mut().expect(IS_SET).repetitions.admit((), Instant::now());
-    drop(table);
-    if let Some(more) = unlogged {
-        warn!(
-            placement = &*holder.name,
-            key = excerpt(&cell.key),
-            reason,
-            "a timer is tried again{more}"
-        );
     }
 }
 

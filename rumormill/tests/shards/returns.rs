@@ -38,7 +38,7 @@ async fn three<T>(hold: impl Fn(&Node, Placement) -> T) -> (Cluster, Vec<T>) {
     (cluster, holders)
 }
 
-async fn keys_of<T: rumormill::shards::Value>(shards: &Shards<T>) -> Vec<String> {
+async fn keys_of<T: Value>(shards: &Shards<T>) -> Vec<String> {
     let mut visit = shards.visit();
     let mut keys = Vec::new();
     while let Some(entry) = visit.next().await {
@@ -48,7 +48,7 @@ async fn keys_of<T: rumormill::shards::Value>(shards: &Shards<T>) -> Vec<String>
 }
 
 /// Reads a key again and again while its holder returns, and checks each reply.
-async fn expect<T: rumormill::shards::Value>(shards: Shards<T>, key: String, expected: Vec<u64>) {
+async fn expect<T: Value>(shards: Shards<T>, key: String, expected: Vec<u64>) {
     let end = Instant::now() + 15 * SECOND;
     while Instant::now() < end {
         if let Ok(numbers) = shards.call(&key, Ask::Read).await {
