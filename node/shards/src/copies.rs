@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rumormill_state::Readiness;
-use rumormill_transport_api::NodeId;
+use rumormill_state::{Readiness, View};
+use rumormill_transport_api::{NodeId, excerpt};
 use tracing::{debug, warn};
 
 use crate::{
     event::Event,
-    holder::{Holder, Table, without_panic},
+    history::Origin,
+    holder::{Holder, Merge, Table, without_panic},
     key::{Cell, Lease, State},
     key_state::User,
     tokens::OfferId,
@@ -20,6 +21,7 @@ struct Conflict<T> {
     lease: Lease<T>,
     /// `None` if the other member has removed the key.
     offered: Option<T>,
+    origin: Option<Origin>,
     is_offer_newer: bool,
     is_saved: bool,
 }
@@ -54,7 +56,7 @@ pub(crate) async fn take_over<T>(
         for offered in taken.iter().filter(|_| is_new).filter_map(|it| offer.remove(it)) {
             table.stats.received += 1;
             if contested.binary_search(&offered.partition).is_ok() {
-                contest(holder, &mut table, offered, &mut conflicts);
+                contest(holder, &mut table, &view, offered, &mut conflicts);
             } else {
                 add(holder, &mut table, offered);
             }
@@ -78,8 +80,8 @@ fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
     let partition = &mut table.partitions[offered.partition as usize];
     debug_assert!(partition.keys.is_empty());
     let is_saved = offered.notes.is_saved;
-    for (key, value) in offered.keys {
-        let cell = Cell::new(key, State::arrived(value, is_saved, partition.era));
+    for (key, value, origin) in offered.keys {
+        let cell = Cell::new(key, State::arrived(value, origin, is_saved, partition.era));
         partition.keys.insert(cell.key.clone(), cell);
     }
     let is_doubted = offered.notes.is_doubted;
@@ -98,6 +100,7 @@ fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
 fn contest<T>(
     holder: &Arc<Holder<T>>,
     table: &mut Table<T>,
+    view: &View,
     offered: Offered<'_, T>,
     conflicts: &mut Vec<Conflict<T>>,
 ) {
@@ -105,20 +108,23 @@ fn contest<T>(
     table.outdate(number);
     let is_saved = offered.notes.is_saved;
     let own = &mut table.partitions[number as usize];
-    let newer = Some(offered.notes).filter(|notes| notes.history.made_at > own.history.made_at);
+    let started_before = |time| view.iter().filter(|member| member.epoch() < time).count();
+    let newer = Some(offered.notes).filter(|it| it.history.outranks(&own.history, started_before));
     let is_offer_newer = newer.is_some();
     let tie_age = newer
         .as_ref()
-        .filter(|notes| notes.history.is_tied)
+        .filter(|notes| notes.history.is_tied && notes.history.made_at > own.history.made_at)
         .map(|notes| Duration::from_millis(holder.now_ms().saturating_sub(notes.history.made_at)));
     let mut keys = BTreeMap::new();
     if let Some(notes) = newer {
         own.history = notes.history;
         let removed = own.keys.keys().filter(|key| own.history.has_removed(key));
-        keys.extend(removed.map(|key| (key.clone(), None)));
+        keys.extend(removed.map(|key| (key.clone(), (None, None))));
     }
-    keys.extend(offered.keys.into_iter().map(|(key, value)| (key.into(), Some(value))));
-    for (key, offered) in keys {
+    keys.extend(
+        offered.keys.into_iter().map(|(key, value, origin)| (key.into(), (Some(value), origin))),
+    );
+    for (key, (offered, origin)) in keys {
         if offered.as_ref().is_some_and(|value| table.has_timer(value)) {
             table.load_for_timer(number, &key);
         }
@@ -127,7 +133,7 @@ fn contest<T>(
         let idle_time = lease.cell.lock().value_idle_time();
         let is_in_use = tie_age.zip(idle_time).is_some_and(|(age, idle_time)| idle_time < age);
         let is_offer_newer = is_offer_newer && !is_in_use;
-        conflicts.push(Conflict { lease, offered, is_offer_newer, is_saved });
+        conflicts.push(Conflict { lease, offered, origin, is_offer_newer, is_saved });
     }
 }
 
@@ -139,33 +145,15 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
     conflicts.retain(|conflict| !(has_store && conflict.is_saved));
     conflicts.sort_by_key(|conflict| !conflict.lease.has_turn);
     let mut count = 0;
-    for Conflict { mut lease, offered, is_offer_newer, .. } in conflicts {
-        lease.turn().await;
-        let key = &*lease.cell.key;
-        let partition = lease.partition as usize;
-        let is_removed = holder.table.lock().partitions[partition].history.has_removed(key);
-        lease.cell.lock().end_streams();
-        let is_double = lease.cell.lock().state.has_value() && offered.is_some();
-        let loser = if has_store {
-            offered
-        } else {
-            let own = lease.cell.lock().state.lend(User::Merge).map(|(value, _)| value);
-            let (kept, loser) = match (own, offered, &merge) {
-                (Some(mut own), Some(offered), Some(merge)) => {
-                    without_panic(|| merge(&mut own, offered)).unwrap_or_default();
-                    (Some(own), None)
-                }
-                (own, offered, _) if is_offer_newer || (own.is_none() && !is_removed) => {
-                    (offered, own)
-                }
-                (own, offered, _) => (own, offered),
-            };
-            lease.cell.lock().state.on_reconciled(kept);
-            loser
-        };
+    for mut conflict in conflicts {
+        conflict.lease.turn().await;
+        let cell = conflict.lease.cell.clone();
+        cell.lock().end_streams();
+        let is_double = cell.lock().state.has_value() && conflict.offered.is_some();
+        let loser = if has_store { conflict.offered } else { keep_one(conflict, merge.as_deref()) };
         count += u64::from(is_double || loser.is_some());
         if let Some(value) = loser {
-            holder.report(Event::Duplicate { key: key.into(), value });
+            holder.report(Event::Duplicate { key: cell.key.to_string(), value });
         }
     }
     if count > 0 {
@@ -173,8 +161,38 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
         let outcome = match (has_store, merge) {
             (true, _) => "loads them again",
             (false, Some(_)) => "has merged the copies",
-            (false, None) => "has kept the newer copies; set a merge to keep both",
+            (false, None) => "has kept one copy of each; set a merge to keep both",
         };
         warn!(placement = &*holder.name, member = %from, keys = count, "two members have held the same keys, and this one {outcome}");
     }
+}
+
+/// Decides between the copies of a key that no store has, in the key's turn. Returns the one that is dropped.
+fn keep_one<T>(conflict: Conflict<T>, merge: Option<&Merge<T>>) -> Option<T> {
+    let Conflict { lease, offered, origin, is_offer_newer, .. } = conflict;
+    let Lease { holder, partition, cell, .. } = &lease;
+    let (is_removed, may_be_removed) = {
+        let history = &holder.table.lock().partitions[*partition as usize].history;
+        let is_removed = history.has_removed(&cell.key);
+        (is_removed, is_removed || history.is_full(holder.partitions))
+    };
+    let own_origin = cell.lock().state.origin();
+    let own = cell.lock().state.lend(User::Merge).map(|(value, _)| value);
+    // A copy that was loaded after a removal stands for that removal, although it is unchanged.
+    let does_offer_win = match own_origin.zip(origin).filter(|_| !may_be_removed) {
+        Some((own, offered)) if own.is_ahead_of(offered) => false,
+        Some((own, offered)) if offered.is_ahead_of(own) => true,
+        _ => is_offer_newer || (own.is_none() && !is_removed),
+    };
+    debug!(key = excerpt(&cell.key), is_offer_newer, does_offer_win, "a key has two copies");
+    let (kept, origin, loser) = match (own, offered, merge) {
+        (Some(mut own), Some(offered), Some(merge)) => {
+            without_panic(|| merge(&mut own, offered)).unwrap_or_default();
+            (Some(own), own_origin.map(|origin| Origin { is_changed: true, ..origin }), None)
+        }
+        (own, offered, _) if does_offer_win => (offered, origin, own),
+        (own, offered, _) => (own, own_origin, offered),
+    };
+    cell.lock().state.on_reconciled(kept, origin);
+    loser
 }

@@ -31,6 +31,7 @@ use crate::{
     store,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
+    wire::Version,
 };
 
 /// What a node does for its shards.
@@ -92,7 +93,9 @@ impl<T: Value> Shards<T> {
             closed: Latch::new(),
             stopped: Latch::new(),
         });
-        for protocol in [search::protocol(&holder), receiver::protocol(&holder)] {
+        // The newer version first, so that no sender finds only the older one.
+        let offers = [Version::V3, Version::V2].map(|it| receiver::protocol(&holder, it));
+        for protocol in [search::protocol(&holder)].into_iter().chain(offers) {
             let state = state.clone();
             let protocol = protocol.reserved().allow(move |node| state.view().get(node).is_some());
             protocols.serve(protocol).map_err(|error| ShardsError::of_serve(&error, &name))?;

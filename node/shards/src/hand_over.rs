@@ -4,12 +4,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
     io,
+    mem::take,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use rumormill_endpoint::Retry;
-use rumormill_protocol::{Codec, Stream};
+use rumormill_protocol::{ErrorKind, Stream};
 use rumormill_state::{MemberChange, MemberChanges, Readiness, Removal};
 use rumormill_transport_api::{NodeId, excerpt};
 use tokio::{
@@ -20,12 +21,12 @@ use tokio::{
 use tracing::{debug, warn};
 
 use crate::{
-    holder::{Holder, tag, without_panic},
+    holder::{Holder, encode, tag},
     search::Search,
     shards::Value,
     tokens::{Freeze, OfferId, Subject, Tokens},
     waits::{doubling, retry_at, sleep_until_some},
-    wire::{Notes, OfferHead, decode_taken, offers_protocol, put_bytes, put_partition},
+    wire::{Notes, OfferHead, Taken, Version},
 };
 
 /// Pushes to one member the partitions that it owns.
@@ -43,6 +44,7 @@ struct Sender<'a, T> {
 /// Frozen partitions, and the offer with their keys.
 struct Batch {
     partitions: Vec<u32>,
+    version: Version,
     offer: Vec<u8>,
     /// Whether an attempt has got so far that the receiver may have taken it.
     may_be_taken: AtomicBool,
@@ -125,8 +127,8 @@ impl<T: Value> Sender<'_, T> {
         let epoch = receiver.epoch();
         // Before anything is frozen, so that a member which cannot be reached holds up no key for long.
         let limit = if self.closing.is_empty() { Duration::MAX } else { CLOSED_OPEN_TIMEOUT };
-        let stream = timeout(limit, self.open()).await.ok()?.ok()?;
-        let batch = self.freeze(ready, view.get(self.holder.own)?.epoch(), epoch);
+        let (version, stream) = timeout(limit, self.open_newest()).await.ok()?.ok()?;
+        let batch = self.freeze(ready, version, view.get(self.holder.own)?.epoch(), epoch);
         if batch.partitions.is_empty() {
             return Some(0);
         }
@@ -149,7 +151,13 @@ impl<T: Value> Sender<'_, T> {
     }
 
     /// Freezes and encodes partitions until the batch is full. Those with handlers begin to close instead.
-    fn freeze(&mut self, ready: &[u32], own_epoch: u64, receiver_epoch: u64) -> Batch {
+    fn freeze(
+        &mut self,
+        ready: &[u32],
+        version: Version,
+        own_epoch: u64,
+        receiver_epoch: u64,
+    ) -> Batch {
         let Self { holder, to, .. } = *self;
         let serial = {
             let mut table = holder.table.lock();
@@ -158,7 +166,8 @@ impl<T: Value> Sender<'_, T> {
         };
         let id = OfferId { epoch: own_epoch, serial };
         let offer = OfferHead { partitions: holder.partitions, id, receiver_epoch }.encode();
-        let mut batch = Batch { partitions: Vec::new(), offer, may_be_taken: false.into() };
+        let mut batch =
+            Batch { partitions: Vec::new(), version, offer, may_be_taken: false.into() };
         let owners = holder.owners.current();
         for &partition in ready.iter().filter(|it| owners.partition_owners(**it) == [to]) {
             let now = Instant::now();
@@ -194,7 +203,7 @@ impl<T: Value> Sender<'_, T> {
         self.closing.len() < MAX_CLOSING + 2 * self.closing.iter().filter(is_slow).count()
     }
 
-    /// Adds a frozen partition to a batch. One with a value that has no encoding stays here.
+    /// Adds a frozen partition to a batch. A value that has no encoding is sent empty, so the receiver cannot decode it.
     fn encode(&mut self, partition: u32, batch: &mut Batch) {
         self.closing.remove(&partition);
         let table = self.holder.table.lock();
@@ -219,29 +228,23 @@ impl<T: Value> Sender<'_, T> {
         let notes = Notes { is_saved, is_doubted, history: own.history.clone() };
         let generation = table.tokens.generation(partition);
         drop(table);
-        let start = batch.offer.len();
-        let count = awaited.len() + cells.len();
-        put_partition(&mut batch.offer, partition, generation, &notes, count);
-        for key in awaited {
-            put_bytes(&mut batch.offer, key.as_bytes());
-            put_bytes(&mut batch.offer, &[]);
-        }
-        let encoded = cells.into_iter().try_fold(Vec::new(), |buffer, cell| {
+        let Batch { version, offer, .. } = batch;
+        version.put_partition(offer, partition, generation, &notes, awaited.len() + cells.len());
+        awaited.iter().for_each(|key| version.put_key(offer, key, &[], None));
+        let mut encoded = Vec::new();
+        let mut problem = None;
+        for cell in cells {
             let state = &cell.lock().state;
             let value = state.value().expect("invariant: a frozen value has no user");
-            let mut encoded = without_panic(|| Codec::default().encode(value, buffer))
-                .and_then(|encoded| Ok(encoded?))
-                .map_err(|error| (excerpt(&cell.key), error))?;
-            put_bytes(&mut batch.offer, cell.key.as_bytes());
-            put_bytes(&mut batch.offer, &encoded);
+            match encode(value, take(&mut encoded)) {
+                Ok(bytes) => encoded = bytes,
+                Err(error) => problem = Some((excerpt(&cell.key), error)),
+            }
+            version.put_key(offer, &cell.key, &encoded, state.origin());
             encoded.clear();
-            Ok(encoded)
-        });
-        if let Err((key, error)) = encoded {
-            batch.offer.truncate(start);
-            self.holder.table.lock().tokens.settle(partition, None);
-            self.postponed.insert(partition);
-            return self.warn(&format!("the value of '{key}' cannot be encoded: {error}"));
+        }
+        if let Some((key, error)) = problem.filter(|_| !is_saved) {
+            self.warn(&format!("the value of '{key}' cannot be encoded: {error}"));
         }
         batch.partitions.push(partition);
     }
@@ -294,9 +297,10 @@ impl<T: Value> Sender<'_, T> {
     async fn repeat(&self, mut stream: Option<Stream>, batch: &Batch) {
         for failures in 1.. {
             let answer = self.exchange(stream.take(), batch).await;
-            match answer.as_deref().map(decode_taken) {
-                Ok(Some((taken, problem))) => return self.settle(batch, taken, problem),
+            match answer.as_deref().map(|answer| batch.version.decode_taken(answer)) {
+                Ok(Some(taken)) => return self.settle(batch, taken),
                 failure => {
+                    let failure = failure.err();
                     debug!(placement = &*self.holder.name, to = %self.to, ?failure, "an offer has no answer");
                 }
             }
@@ -304,14 +308,23 @@ impl<T: Value> Sender<'_, T> {
         }
     }
 
-    async fn open(&self) -> Result<Stream, rumormill_protocol::Error> {
-        self.holder.protocols.open(self.to, &offers_protocol(&self.holder.name)).await
+    async fn open_newest(&self) -> Result<(Version, Stream), rumormill_protocol::Error> {
+        match self.open(Version::V3).await {
+            Err(error) if error.kind() == ErrorKind::UnknownProtocol => {
+                Ok((Version::V2, self.open(Version::V2).await?))
+            }
+            opened => Ok((Version::V3, opened?)),
+        }
+    }
+
+    async fn open(&self, version: Version) -> Result<Stream, rumormill_protocol::Error> {
+        self.holder.protocols.open(self.to, &version.protocol_name(&self.holder.name)).await
     }
 
     async fn exchange(&self, stream: Option<Stream>, batch: &Batch) -> io::Result<Vec<u8>> {
         let mut stream = match stream {
             Some(stream) => stream,
-            None => self.open().await.map_err(io::Error::other)?,
+            None => self.open(batch.version).await.map_err(io::Error::other)?,
         };
         stream.write_u64(batch.offer.len() as u64).await?;
         stream.write_all(&batch.offer).await?;
@@ -325,11 +338,11 @@ impl<T: Value> Sender<'_, T> {
     }
 
     /// Forgets the partitions that were taken, and resumes the others.
-    fn settle(&self, batch: &Batch, taken: Vec<u32>, problem: &str) {
+    fn settle(&self, batch: &Batch, Taken { partitions, problem, .. }: Taken<'_>) {
         if !problem.is_empty() {
             self.warn(&problem.replace(char::is_control, " "));
         }
-        let taken = BTreeSet::from_iter(taken);
+        let taken = BTreeSet::from_iter(partitions);
         // Declared before the lock, so that the program's values are dropped without it.
         let mut forgotten = Vec::new();
         let mut table = self.holder.table.lock();

@@ -16,7 +16,7 @@ use rumormill_primitives::{
     sync::{Mutex, MutexGuard, RwLock},
     task::{BoxFuture, Boxed},
 };
-use rumormill_protocol::Protocols;
+use rumormill_protocol::{Codec, Protocols};
 use rumormill_state::{ClusterState, Member, Owners, Placement};
 use rumormill_transport_api::{NodeId, excerpt};
 use tokio::{
@@ -32,9 +32,11 @@ use crate::{
     event::{Event, Stats},
     history::History,
     key::{Cell, Lease, State},
+    shards::Value,
     timers::Timers,
     tokens::Tokens,
     waits::Latch,
+    wire::Version,
 };
 
 /// The shards of one placement at one member.
@@ -88,7 +90,7 @@ pub(crate) struct Table<T> {
     pub(crate) awake_at: Instant,
     pub(crate) last_offer: u64,
     /// The offer of each member that is here, and waits for the end of its stream.
-    pub(crate) arriving: BTreeMap<NodeId, Bytes>,
+    pub(crate) arriving: BTreeMap<NodeId, (Version, Bytes)>,
     /// The owners to which partitions cannot move until an operator acts.
     pub(crate) stuck: BTreeSet<NodeId>,
     /// Whether the member has asked for the partitions that it lacks under the present owners.
@@ -111,7 +113,7 @@ pub(crate) type Keys<T> = BTreeMap<Arc<str>, Arc<Cell<T>>>;
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 pub(crate) type SaveFn<T> =
     dyn for<'a> Fn(String, Option<&'a mut T>) -> BoxFuture<'a, Result<(), BoxError>> + Send + Sync;
-type Merge<T> = dyn Fn(&mut T, T) + Send + Sync;
+pub(crate) type Merge<T> = dyn Fn(&mut T, T) + Send + Sync;
 type OnEvent<T> = dyn Fn(Event<T>) + Send + Sync;
 
 impl<T> Holder<T> {
@@ -264,6 +266,11 @@ impl<T> Table<T> {
 /// Runs code of the program, whose panic must not cost other keys their move. The panic hook reports it.
 pub(crate) fn without_panic<R>(code: impl FnOnce() -> R) -> Result<R, BoxError> {
     catch_unwind(AssertUnwindSafe(code)).map_err(|_| "the program has panicked".into())
+}
+
+/// Appends the encoding in which a value moves.
+pub(crate) fn encode<T: Value>(value: &T, into: Vec<u8>) -> Result<Vec<u8>, BoxError> {
+    Ok(without_panic(|| Codec::default().encode(value, into))??)
 }
 
 /// Returns the tag by which a member announces the shards with this name.

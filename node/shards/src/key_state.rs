@@ -13,11 +13,15 @@
 
 use std::{fmt, mem::replace, time::Duration};
 
+use crate::history::Origin;
+
 /// One key with a value `T`. `R` is a *round*: the calls whose replies wait for the next save.
 pub(crate) struct KeyState<T, R> {
     phase: Phase<T, R>,
     /// The era of the partition in which the value has arrived, or its load has begun.
     era: u32,
+    /// Only a value that was loaded without a store has one.
+    origin: Option<Origin>,
     /// The number of the last loan.
     loans: u32,
     timer: Timer,
@@ -115,13 +119,13 @@ struct Attempts {
 /// # The value
 impl<T, R> KeyState<T, R> {
     pub(crate) fn absent() -> Self {
-        Self { phase: Phase::Absent, era: 0, loans: 0, timer: Timer::default() }
+        Self { phase: Phase::Absent, era: 0, origin: None, loans: 0, timer: Timer::default() }
     }
 
     /// Returns a key that another member has handed over.
-    pub(crate) fn arrived(value: T, is_saved: bool, era: u32) -> Self {
+    pub(crate) fn arrived(value: T, origin: Option<Origin>, is_saved: bool, era: u32) -> Self {
         let changes = if is_saved { Changes::None } else { Changes::Acked };
-        Self { phase: Phase::Idle(value, changes), era, ..Self::absent() }
+        Self { phase: Phase::Idle(value, changes), era, origin, ..Self::absent() }
     }
 
     /// Returns the value, unless a user has it.
@@ -131,6 +135,10 @@ impl<T, R> KeyState<T, R> {
 
     pub(crate) fn has_value(&self) -> bool {
         !matches!(self.phase, Phase::Absent | Phase::Removed(_))
+    }
+
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        self.origin.filter(|_| self.has_value())
     }
 
     /// Whether the key is ahead of the store.
@@ -177,8 +185,9 @@ impl<T, R> KeyState<T, R> {
         self.take()
     }
 
-    pub(crate) fn on_loaded(&mut self, value: T) {
+    pub(crate) fn on_loaded(&mut self, value: T, origin: Option<Origin>) {
         debug_assert!(!self.has_value());
+        self.origin = origin;
         self.phase = Phase::Idle(value, Changes::None);
     }
 
@@ -208,6 +217,7 @@ impl<T, R> KeyState<T, R> {
     pub(crate) fn on_write(&mut self) {
         let Phase::Lent(loan, _) = &mut self.phase else { unreachable!("{IS_LENT}") };
         loan.is_writing = true;
+        self.origin.iter_mut().for_each(|origin| origin.is_changed = true);
     }
 
     /// Returns a loan as it is now, unless it has ended.
@@ -254,8 +264,9 @@ impl<T, R> KeyState<T, R> {
     }
 
     /// Keeps this one of two copies, at a holder without a store.
-    pub(crate) fn on_reconciled(&mut self, value: Option<T>) {
+    pub(crate) fn on_reconciled(&mut self, value: Option<T>, origin: Option<Origin>) {
         debug_assert!(matches!(self.phase, Phase::Absent | Phase::Lent(..)));
+        self.origin = origin;
         self.phase = value.map_or(Phase::Absent, |value| Phase::Idle(value, Changes::Acked));
     }
 

@@ -14,48 +14,52 @@ use tracing::debug;
 use crate::{
     copies::take_over,
     hand_over::MAX_BATCHES,
-    holder::{Holder, without_panic},
+    holder::{BoxError, Holder, without_panic},
     shards::Value,
-    wire::{Offered, decode_offer, encode_taken, offers_protocol},
+    wire::{Offered, Taken, Version},
 };
 
 /// Keeps an offer in the table while its sender may give the keys up.
 struct Arrival<'a, T>(&'a Holder<T>, NodeId);
 
 /// Returns a protocol that takes the offers of other members.
-pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>) -> Protocol {
-    let handler = async |holder: Arc<Holder<T>>, stream: Stream| {
-        if let Err(error) = receive(&holder, stream).await {
+pub(crate) fn protocol<T: Value>(holder: &Arc<Holder<T>>, version: Version) -> Protocol {
+    let handler = move |holder: Arc<Holder<T>>, stream: Stream| async move {
+        if let Err(error) = receive(&holder, version, stream).await {
             debug!(placement = &*holder.name, %error, "an offer has got no answer");
         }
     };
-    Protocol::streams(&offers_protocol(&holder.name), holder.clone(), handler)
+    Protocol::streams(&version.protocol_name(&holder.name), holder.clone(), handler)
         .concurrency(MAX_BATCHES)
 }
 
 /// Returns the unsaved keys that were arriving when the node ended without a leave.
 pub(crate) fn cut_off<T: Value>(holder: &Holder<T>) -> Vec<(String, T)> {
     let offers = take(&mut holder.table.lock().arriving);
-    let offers = offers.values().filter_map(|offer| decode_offer(offer));
+    let offers = offers.values().filter_map(|(version, offer)| version.decode_offer(offer));
     let unsaved = offers.flat_map(|(_, offered)| offered).filter(|offered| !offered.notes.is_saved);
-    let keys = unsaved.flat_map(|offered| offered.keys).filter_map(|it| decode(it).ok());
-    keys.map(|(key, value)| (key.into(), value)).collect()
+    let keys = unsaved.flat_map(|offered| offered.keys);
+    keys.filter_map(|(key, value, _)| Some((key.into(), decode(value).ok()?))).collect()
 }
 
-async fn receive<T: Value>(holder: &Arc<Holder<T>>, mut stream: Stream) -> io::Result<()> {
+async fn receive<T: Value>(
+    holder: &Arc<Holder<T>>,
+    version: Version,
+    mut stream: Stream,
+) -> io::Result<()> {
     let len = stream.read_u64().await?;
     let mut offer = Vec::new();
     (&mut stream).take(len).read_to_end(&mut offer).await?;
     let offer = Bytes::from(offer);
     let (head, offered) =
-        decode_offer(&offer).ok_or_else(|| io::Error::other("it is malformed"))?;
+        version.decode_offer(&offer).ok_or_else(|| io::Error::other("it is malformed"))?;
     // An earlier start of this node may have taken the offer, and passed it on.
     if holder.epoch_of(holder.own) != Some(head.receiver_epoch)
         || head.partitions != holder.partitions
     {
         return Err(io::Error::other("it is meant for another start of this node"));
     }
-    let arrival = Arrival::new(holder, stream.peer(), offer.clone());
+    let arrival = Arrival::new(holder, stream.peer(), (version, offer.clone()));
     stream.write_u8(0).await?;
     stream.flush().await?;
     if stream.read(&mut [0]).await? > 0 {
@@ -65,41 +69,41 @@ async fn receive<T: Value>(holder: &Arc<Holder<T>>, mut stream: Stream) -> io::R
     let mut problem = String::new();
     let mut decoded = BTreeMap::new();
     let mut without_value = Vec::new();
-    for offered in offered {
-        let is_saved = offered.notes.is_saved;
-        let Offered { partition, generation, notes, keys } = offered;
-        // A value that the store has can be loaded instead.
-        let keys = keys.into_iter().filter_map(|(key, value)| match decode((key, value)) {
-            Err(_) if is_saved => {
-                without_value.push((partition, key));
-                None
+    let mut rejected = Vec::new();
+    for Offered { partition, generation, notes, keys: encoded } in offered {
+        let rejected_before = rejected.len();
+        let mut keys = Vec::new();
+        for (key, value, origin) in encoded {
+            match decode(value) {
+                Ok(value) => keys.push((key, value, origin)),
+                // A value that the store has can be loaded instead.
+                Err(_) if notes.is_saved => without_value.push((partition, key)),
+                Err(error) => {
+                    problem = format!("it cannot decode the value of '{}': {error}", excerpt(key));
+                    rejected.push(key);
+                }
             }
-            decoded => Some(decoded),
-        });
-        match keys.collect() {
-            Ok(keys) => {
-                decoded.insert(partition, Offered { partition, generation, notes, keys });
-            }
-            Err(error) => problem = error,
+        }
+        if rejected.len() == rejected_before {
+            decoded.insert(partition, Offered { partition, generation, notes, keys });
         }
     }
-    let taken = take_over(holder, stream.peer(), head.id, decoded).await;
+    let partitions = take_over(holder, stream.peer(), head.id, decoded).await;
     for (partition, key) in without_value {
         holder.table.lock().load_for_timer(partition, key);
     }
-    stream.write_all(&encode_taken(&taken, &problem)).await?;
+    stream
+        .write_all(&version.encode_taken(&Taken { partitions, rejected, problem: &problem }))
+        .await?;
     stream.shutdown().await
 }
 
-fn decode<'a, T: Value>((key, value): (&'a str, &[u8])) -> Result<(&'a str, T), String> {
-    match without_panic(|| Codec::default().decode(value)).and_then(|value| Ok(value?)) {
-        Ok(value) => Ok((key, value)),
-        Err(error) => Err(format!("it cannot decode the value of '{}': {error}", excerpt(key))),
-    }
+fn decode<T: Value>(value: &[u8]) -> Result<T, BoxError> {
+    Ok(without_panic(|| Codec::default().decode(value))??)
 }
 
 impl<'a, T> Arrival<'a, T> {
-    fn new(holder: &'a Holder<T>, from: NodeId, offer: Bytes) -> Self {
+    fn new(holder: &'a Holder<T>, from: NodeId, offer: (Version, Bytes)) -> Self {
         let mut table = holder.table.lock();
         // A leaving member refuses the offer, so its sender keeps the keys.
         if table.tokens.is_running() {

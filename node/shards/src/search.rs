@@ -137,6 +137,7 @@ impl<'a, T: Value> Search<'a, T> {
                 } else if is_made {
                     history.restart(holder.now_ms());
                     history.is_tied = side.is_eq();
+                    history.side = view.len().saturating_sub(self.skipped) as u32;
                 }
             }
         }

@@ -285,8 +285,8 @@ impl<T: Value> Shards<T> {
     }
 
     /// Sets how a second copy of a key is added to this member's, as after a split. Without it, the copy that was
-    /// loaded later wins, and the other one is reported as [`Event::Duplicate`]. With [`save`](Self::save), the store
-    /// decides instead.
+    /// loaded later wins unless it was only read, and the other one is reported as [`Event::Duplicate`]. With
+    /// [`save`](Self::save), the store decides instead.
     pub fn merge(&self, merge: impl Fn(&mut T, T) + Send + Sync + 'static) {
         *self.holder.merge.write() = Some(Arc::new(merge));
     }

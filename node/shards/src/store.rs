@@ -17,7 +17,8 @@ use tracing::Instrument;
 
 use crate::{
     event::Event,
-    holder::{BoxError, Holder, SaveFn, without_panic},
+    history::Origin,
+    holder::{BoxError, Holder, SaveFn, encode, without_panic},
     key::{Found, Lease},
     key_state::SaveEnd,
     shards::{Save, Value},
@@ -68,8 +69,12 @@ pub(crate) async fn prepare<T: Value>(
             () = holder.closed.wait() => return Ok(None),
             loaded = timeout(STORE_TIMEOUT.max(time_left), loading) => loaded.map_err(|_| TIMED_OUT)??,
         };
+        // A store decides between two copies by itself.
+        let has_store = holder.table.lock().save.is_some();
+        let encoded = if has_store { None } else { encode(&value, Vec::new()).ok() };
+        let origin = encoded.as_deref().map(Origin::new);
         let mut inner = lease.cell.lock();
-        inner.state.on_loaded(value);
+        inner.state.on_loaded(value, origin);
         inner.used_at = Instant::now();
         drop(inner);
         Ok(Some(lease))
@@ -191,10 +196,8 @@ async fn save<T: Value>(lease: &Lease<T>) {
     // The changes of a round are not acknowledged yet, and its callers wait. An inherited value has no other copy.
     let attempts = if round.is_some() { 1 } else { MAX_INHERITED_ATTEMPTS };
     // A failed attempt may have changed it, as by raising its version, so the next one begins with a copy.
-    let copy = value
-        .as_ref()
-        .filter(|_| round.is_none())
-        .and_then(|it| without_panic(|| Codec::default().encode(it, Vec::new())).ok()?.ok());
+    let copy =
+        value.as_ref().filter(|_| round.is_none()).and_then(|it| encode(it, Vec::new()).ok());
     let restore = || without_panic(|| Codec::default().decode(copy.as_ref()?).ok()).ok()?;
     let mut saved = Ok(());
     for failures in 0..attempts {

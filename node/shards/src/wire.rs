@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    history::History,
+    history::{History, Origin},
     tokens::{Answer, OfferId, Question},
 };
 
@@ -41,12 +41,29 @@ pub(crate) struct OfferHead {
     pub(crate) receiver_epoch: u64,
 }
 
+/// The version of the protocol of offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// That of 0.14, which has neither sides, nor origins, nor rejected keys.
+    V2 = 2,
+    V3 = 3,
+}
+
+/// The answer to an offer.
+pub(crate) struct Taken<'a> {
+    pub(crate) partitions: Vec<u32>,
+    /// The keys whose values the receiver cannot decode. It has not taken their partitions.
+    pub(crate) rejected: Vec<&'a str>,
+    /// What the sender should warn of.
+    pub(crate) problem: &'a str,
+}
+
 /// A partition of an offer, with its values encoded or not.
 pub(crate) struct Offered<'a, V> {
     pub(crate) partition: u32,
     pub(crate) generation: u64,
     pub(crate) notes: Notes,
-    pub(crate) keys: Vec<(&'a str, V)>,
+    pub(crate) keys: Vec<(&'a str, V, Option<Origin>)>,
 }
 
 /// What the sender knows of an offered partition.
@@ -72,7 +89,7 @@ impl<'a> CallHead<'a> {
     /// Returns the head and the request.
     pub(crate) fn decode(mut rest: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let is_lost = rest.try_get_u8().ok().filter(|flag| *flag <= 1)? == 1;
-        let key = str::from_utf8(get_bytes(&mut rest)?).ok()?;
+        let key = get_text(&mut rest)?;
         Some((Self { is_lost, key }, rest))
     }
 }
@@ -120,56 +137,108 @@ impl OfferHead {
     }
 }
 
-pub(crate) fn offers_protocol(placement: &str) -> String {
-    format!("rumormill/offers/2/{placement}")
-}
-
-/// Begins a partition of an offer. Each of its keys follows with [`put_bytes`], and then the value.
-pub(crate) fn put_partition(
-    bytes: &mut Vec<u8>,
-    partition: u32,
-    generation: u64,
-    notes: &Notes,
-    keys: usize,
-) {
-    bytes.put_u32(partition);
-    bytes.put_u64(generation);
-    let Notes { is_saved, is_doubted, history } = notes;
-    bytes.put_u8(u8::from(*is_saved) | u8::from(*is_doubted) << 1 | u8::from(history.is_tied) << 2);
-    bytes.put_u64(history.made_at);
-    bytes.put_u32(history.removed.len() as u32);
-    history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
-    bytes.put_u32(keys as u32);
-}
-
-pub(crate) fn decode_offer(mut rest: &[u8]) -> Option<(OfferHead, Vec<Offered<'_, &[u8]>>)> {
-    let partitions = rest.try_get_u32().ok()?;
-    let id = OfferId { epoch: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
-    let head = OfferHead { partitions, id, receiver_epoch: rest.try_get_u64().ok()? };
-    let mut offered = Vec::new();
-    while !rest.is_empty() {
-        let partition = rest.try_get_u32().ok().filter(|partition| *partition < partitions)?;
-        let generation = rest.try_get_u64().ok()?;
-        let notes = get_notes(&mut rest)?;
-        let mut keys = Vec::new();
-        for _ in 0..rest.try_get_u32().ok()? {
-            keys.push((str::from_utf8(get_bytes(&mut rest)?).ok()?, get_bytes(&mut rest)?));
-        }
-        offered.push(Offered { partition, generation, notes, keys });
+impl Version {
+    pub(crate) fn protocol_name(self, placement: &str) -> String {
+        format!("rumormill/offers/{}/{placement}", self as u8)
     }
-    Some((head, offered))
-}
 
-/// Encodes the answer to an offer: the partitions that were taken, and why the sender should warn of others.
-pub(crate) fn encode_taken(taken: &[u32], problem: &str) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    put_list(&mut bytes, taken);
-    bytes.put_slice(problem.as_bytes());
-    bytes
-}
+    /// Begins a partition of an offer. So many keys follow with [`put_key`](Self::put_key).
+    pub(crate) fn put_partition(
+        self,
+        bytes: &mut Vec<u8>,
+        partition: u32,
+        generation: u64,
+        Notes { is_saved, is_doubted, history }: &Notes,
+        keys: usize,
+    ) {
+        bytes.put_u32(partition);
+        bytes.put_u64(generation);
+        bytes.put_u8(
+            u8::from(*is_saved) | u8::from(*is_doubted) << 1 | u8::from(history.is_tied) << 2,
+        );
+        bytes.put_u64(history.made_at);
+        if self == Self::V3 {
+            bytes.put_u32(history.side);
+        }
+        bytes.put_u32(history.removed.len() as u32);
+        history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
+        bytes.put_u32(keys as u32);
+    }
 
-pub(crate) fn decode_taken(mut rest: &[u8]) -> Option<(Vec<u32>, &str)> {
-    Some((get_list(&mut rest)?, str::from_utf8(rest).ok()?))
+    pub(crate) fn put_key(
+        self,
+        bytes: &mut Vec<u8>,
+        key: &str,
+        value: &[u8],
+        origin: Option<Origin>,
+    ) {
+        put_bytes(bytes, key.as_bytes());
+        put_bytes(bytes, value);
+        if self == Self::V3 {
+            bytes.put_u8(origin.map_or(0, |origin| 1 + u8::from(origin.is_changed)));
+            origin.inspect(|origin| bytes.put_u64(origin.hash));
+        }
+    }
+
+    pub(crate) fn decode_offer(
+        self,
+        mut rest: &[u8],
+    ) -> Option<(OfferHead, Vec<Offered<'_, &[u8]>>)> {
+        let partitions = rest.try_get_u32().ok()?;
+        let id = OfferId { epoch: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
+        let head = OfferHead { partitions, id, receiver_epoch: rest.try_get_u64().ok()? };
+        let mut offered = Vec::new();
+        while !rest.is_empty() {
+            let partition = rest.try_get_u32().ok().filter(|partition| *partition < partitions)?;
+            let generation = rest.try_get_u64().ok()?;
+            let notes = self.get_notes(&mut rest)?;
+            let mut keys = Vec::new();
+            for _ in 0..rest.try_get_u32().ok()? {
+                let key = get_text(&mut rest)?;
+                let value = get_bytes(&mut rest)?;
+                let origin = match if self == Self::V3 { rest.try_get_u8().ok()? } else { 0 } {
+                    0 => None,
+                    kind @ (1 | 2) => {
+                        Some(Origin { hash: rest.try_get_u64().ok()?, is_changed: kind == 2 })
+                    }
+                    _ => return None,
+                };
+                keys.push((key, value, origin));
+            }
+            offered.push(Offered { partition, generation, notes, keys });
+        }
+        Some((head, offered))
+    }
+
+    pub(crate) fn encode_taken(self, taken: &Taken<'_>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        put_list(&mut bytes, &taken.partitions);
+        if self == Self::V3 {
+            bytes.put_u32(taken.rejected.len() as u32);
+            taken.rejected.iter().for_each(|key| put_bytes(&mut bytes, key.as_bytes()));
+        }
+        bytes.put_slice(taken.problem.as_bytes());
+        bytes
+    }
+
+    pub(crate) fn decode_taken(self, mut rest: &[u8]) -> Option<Taken<'_>> {
+        let partitions = get_list(&mut rest)?;
+        let count = if self == Self::V3 { rest.try_get_u32().ok()? } else { 0 };
+        let rejected = (0..count).map(|_| get_text(&mut rest)).collect::<Option<_>>()?;
+        Some(Taken { partitions, rejected, problem: str::from_utf8(rest).ok()? })
+    }
+
+    fn get_notes(self, rest: &mut &[u8]) -> Option<Notes> {
+        let flags = rest.try_get_u8().ok().filter(|flags| *flags < 8)?;
+        let made_at = rest.try_get_u64().ok()?;
+        let side = if self == Self::V3 { rest.try_get_u32().ok()? } else { 0 };
+        let count = rest.try_get_u32().ok()?;
+        let removed = (0..count).map(|_| rest.try_get_u64().ok()).collect::<Option<Vec<_>>>();
+        let removed =
+            removed.filter(|hashes| hashes.is_sorted_by(|a, b| a < b))?.into_iter().collect();
+        let history = History { made_at, is_tied: flags & 4 != 0, side, removed };
+        Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history })
+    }
 }
 
 /// Encodes a question of a member whose placement has so many partitions.
@@ -207,29 +276,32 @@ pub(crate) fn decode_answer(mut rest: &[u8]) -> Option<Answer> {
 /// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
 #[doc(hidden)] // For the fuzzer.
 pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
-    let offer = decode_offer(input).map(|(head, offered)| {
+    let offer = |version: Version| {
+        let (head, offered) = version.decode_offer(input)?;
         let mut bytes = head.encode();
         for Offered { partition, generation, notes, keys } in offered {
-            put_partition(&mut bytes, partition, generation, &notes, keys.len());
-            for (key, value) in keys {
-                put_bytes(&mut bytes, key.as_bytes());
-                put_bytes(&mut bytes, value);
+            version.put_partition(&mut bytes, partition, generation, &notes, keys.len());
+            for (key, value, origin) in keys {
+                version.put_key(&mut bytes, key, value, origin);
             }
         }
-        bytes
-    });
+        Some(bytes)
+    };
+    let taken = |version: Version| Some(version.encode_taken(&version.decode_taken(input)?));
     let all = [
-        offer,
+        offer(Version::V2),
+        offer(Version::V3),
+        taken(Version::V2),
+        taken(Version::V3),
         CallHead::decode(input).map(|(head, _)| head.encode()),
         Status::decode(input).map(|(status, body)| status.with_body(body).into()),
-        decode_taken(input).map(|(taken, problem)| encode_taken(&taken, problem)),
         decode_question(input).map(|(count, question)| encode_question(count, &question)),
         decode_answer(input).map(|answer| encode_answer(&answer)),
     ];
     all.into_iter().flatten().collect()
 }
 
-pub(crate) fn put_bytes(bytes: &mut Vec<u8>, item: &[u8]) {
+fn put_bytes(bytes: &mut Vec<u8>, item: &[u8]) {
     bytes.put_u32(item.len() as u32);
     bytes.put_slice(item);
 }
@@ -239,14 +311,8 @@ fn get_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     rest.split_off(..len as usize)
 }
 
-fn get_notes(rest: &mut &[u8]) -> Option<Notes> {
-    let flags = rest.try_get_u8().ok().filter(|flags| *flags < 8)?;
-    let made_at = rest.try_get_u64().ok()?;
-    let count = rest.try_get_u32().ok()?;
-    let removed = (0..count).map(|_| rest.try_get_u64().ok()).collect::<Option<Vec<_>>>();
-    let removed = removed.filter(|hashes| hashes.is_sorted_by(|a, b| a < b))?.into_iter().collect();
-    let history = History { made_at, is_tied: flags & 4 != 0, removed };
-    Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history })
+fn get_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    str::from_utf8(get_bytes(rest)?).ok()
 }
 
 fn put_list(bytes: &mut Vec<u8>, partitions: &[u32]) {
@@ -265,21 +331,27 @@ mod tests {
     #[test]
     fn the_vectors_in_the_docs_are_current() {
         let id = OfferId { epoch: 1, serial: 2 };
-        let mut history = History { made_at: 4, ..History::default() };
+        let mut history = History { made_at: 4, side: 6, ..History::default() };
         history.on_removed("r", 64);
         let notes = Notes { is_saved: false, is_doubted: true, history };
-        let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
-        put_partition(&mut offer, 7, 5, &notes, 1);
-        put_bytes(&mut offer, b"k");
-        put_bytes(&mut offer, b"v");
+        let offer = |version: Version| {
+            let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
+            version.put_partition(&mut offer, 7, 5, &notes, 1);
+            let origin = Origin { is_changed: true, ..Origin::new(b"r") };
+            version.put_key(&mut offer, "k", b"v", Some(origin));
+            offer
+        };
+        let taken = Taken { partitions: vec![7], rejected: vec!["k"], problem: "" };
         let question = Question { members: 9, partitions: vec![7, 8], copies: Vec::new() };
         let answer = Answer { generations: 1, held: vec![7], pending: vec![8] };
         let page = include_str!("../../../docs/reference/wire.md");
         let mut missing = String::new();
         for (name, bytes) in [
             ("shard call", CallHead { is_lost: false, key: "k" }.encode()),
-            ("shard offer", offer),
-            ("shard taken", encode_taken(&[7], "")),
+            ("shard offer", offer(Version::V3)),
+            ("shard offer of version 2", offer(Version::V2)),
+            ("shard taken", Version::V3.encode_taken(&taken)),
+            ("shard taken of version 2", Version::V2.encode_taken(&taken)),
             ("shard question", encode_question(64, &question)),
             ("shard answer", encode_answer(&answer)),
         ] {

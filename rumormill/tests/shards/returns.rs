@@ -1,6 +1,6 @@
 //! Holders that return with outdated copies, and senders whose receiver fails.
 
-use rumormill::Preset;
+use rumormill::{Admission, Preset};
 
 use super::*;
 use crate::shards::store::Store;
@@ -92,6 +92,103 @@ async fn newer_values_and_removals_stay_and_untouched_keys_come_back() {
             }
         }
         assert_eq!(losers, [changed, removed].map(|key| (key.clone(), vec![1])).into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_was_only_read_replaces_no_changed_one() {
+    for (absence, is_draining) in
+        [(Absence::Paused, false), (Absence::CutOff, false), (Absence::Paused, true)]
+    {
+        let (cluster, holders) = three(|node, _| hold(node, placement())).await;
+        // The values reach `c` in a hand-over.
+        cluster.node("c").state().set_readiness(Readiness::Draining).unwrap();
+        wait(5 * SECOND).await;
+        for key in keys() {
+            holders[0].call(key, Push(1)).await.unwrap();
+        }
+        cluster.node("c").state().set_readiness(Readiness::Ready).unwrap();
+        wait(5 * SECOND).await;
+        let removed = keys_of(&holders[2]).await.remove(0);
+        absence.begin(&cluster);
+        wait(15 * SECOND).await;
+        holders[0].call(&removed, Ask::Remove).await.unwrap();
+        for key in keys() {
+            holders[0].call(key, Ask::Read).await.unwrap();
+        }
+        if is_draining {
+            cluster.node("c").state().set_readiness(Readiness::Draining).unwrap();
+        }
+        absence.end(&cluster);
+        wait(30 * SECOND).await;
+        for key in keys() {
+            let expected = if key == removed { vec![] } else { vec![1] };
+            assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(expected), "{key} {absence:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_move_to_and_from_a_holder_that_serves_only_the_offers_of_0_14() {
+    let (mut cluster, _, client) = filled(&["a"]).await;
+    let old = start(&mut cluster, "old").await;
+    assert!(cluster.node("old").protocols().stop_serving("rumormill/offers/3/lists"));
+    cluster.leave("a").await;
+    assert_eq!((old.stats().keys, kept(&client).await), (100, 100));
+    start(&mut cluster, "b").await;
+    cluster.leave("old").await;
+    assert_eq!(kept(&client).await, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_was_only_read_wins_if_load_has_returned_something_new() {
+    let store = Store::default();
+    let (mut cluster, holders) = three(|node, it| store.hold_without_save(node, it)).await;
+    for key in keys() {
+        holders[0].call(key, Push(1)).await.unwrap();
+    }
+    let key = keys_of(&holders[2]).await.remove(0);
+    cluster.pause("c");
+    wait(15 * SECOND).await;
+    let writer = store.hold(&cluster.start("writer").await.unwrap(), Placement::new("writer"));
+    writer.call(&key, Push(2)).timeout(60 * SECOND).await.unwrap();
+    assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![2]));
+    cluster.resume("c");
+    wait(30 * SECOND).await;
+    assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_founded_a_second_cluster_replaces_no_value_of_the_larger_one() {
+    for writes in [false, true] {
+        let cluster = Cluster::new(seed(1));
+        let builder = |name| cluster.builder(name, Admission::Open).unwrap().preset(Preset::Lan);
+        let alice = builder("alice").start().await.unwrap();
+        let bob = builder("bob").join_all(alice.addresses()).start().await.unwrap();
+        let carol = builder("carol").join_all(alice.addresses()).start().await.unwrap();
+        let [_, at_bob, _] = [&alice, &bob, &carol].map(|node| hold(node, placement()));
+        wait(30 * SECOND).await;
+        for key in keys() {
+            at_bob.call(key, Push(1)).await.unwrap();
+        }
+        alice.leave().await;
+        drop(alice);
+        cluster.partition(&["alice"]);
+        let alice = builder("alice").start().await.unwrap();
+        let at_alice = hold(&alice, placement());
+        wait(20 * SECOND).await;
+        for key in keys() {
+            assert_eq!(at_alice.call(&key, Ask::Read).timeout(99 * SECOND).await, Ok(vec![]));
+            if writes {
+                at_alice.call(key, Push(2)).await.unwrap();
+            }
+        }
+        cluster.heal();
+        wait(120 * SECOND).await;
+        assert_eq!(alice.state().view().len(), 3);
+        for key in keys() {
+            assert_eq!(at_bob.call(&key, Ask::Read).await, Ok(vec![1]), "{key} {writes}");
+        }
     }
 }
 
@@ -216,7 +313,7 @@ async fn join_until(cluster: &mut Cluster, step: u32) -> Lists {
     cluster.network().set_default_link(rumormill::testing::Link { latency, ..Default::default() });
     let new = start(cluster, "new").await;
     let protocols = cluster.node("new").protocols();
-    while protocols.stats().served["rumormill/offers/2/lists"].running == 0 {
+    while protocols.stats().served["rumormill/offers/3/lists"].running == 0 {
         wait(SECOND / 1000).await;
     }
     wait(latency * step + latency / 2).await;
