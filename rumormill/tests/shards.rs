@@ -5,6 +5,7 @@
 mod crash_loops;
 mod handlers;
 mod histories;
+mod leaves;
 mod operators;
 mod programs;
 mod queues;

@@ -123,6 +123,8 @@ pub struct ShutdownReport {
     pub leave: Option<LeaveReport>,
     /// What became of all messages, and how many were still queued.
     pub report: CloseReport,
+    /// What was cut off: the failed hooks, the lost keys of shards, and the cancelled work.
+    pub drain: DrainReport,
     /// The report of its broker, if it hosted one. The jobs of queues that it lists as `left` are lost.
     #[cfg(feature = "broker")]
     pub broker: Option<StopReport>,
@@ -139,7 +141,7 @@ struct Inner {
     last_reload: Mutex<Option<LastReload>>,
     #[cfg(feature = "typed")]
     shards: shards::HeldShards,
-    shutdown_report: OnceCell<(ShutdownReport, DrainReport)>,
+    shutdown_report: OnceCell<ShutdownReport>,
     has_left: watch::Sender<bool>,
     #[cfg(feature = "admin")]
     admin: AdminHandle,
@@ -203,12 +205,14 @@ impl Node {
     ///    deliver those that they have accepted. It tells the members, sends queued messages, and closes all
     ///    conns. A quarter of the deadline, at most 5 s, is kept for this.
     ///
-    /// [`Operator::drain_report`] says what was cut off.
+    /// [`ShutdownReport::drain`] says what was cut off.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
     /// let left = node.leave().await;
-    /// println!("{} messages were not sent", left.report.unsent);
+    /// if !left.drain.is_complete() {
+    ///     println!("the leave has cut work off: {:?}", left.drain);
+    /// }
     /// # }
     /// ```
     ///
@@ -216,8 +220,7 @@ impl Node {
     /// If the future is dropped, the node has left in part; the next call continues the leave.
     pub async fn leave(&self) -> ShutdownReport {
         self.core().end_calling_hook().await;
-        let (report, _) = self.0.shutdown_report.get_or_init(|| self.drain_and_leave()).await;
-        report.clone()
+        self.0.shutdown_report.get_or_init(|| self.drain_and_leave()).await.clone()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The path of a call or a stream to the value of its key.
 
-use std::{mem::replace, sync::Arc, time::Duration};
+use std::{future::pending, mem::replace, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_primitives::task::boxed;
@@ -57,11 +57,13 @@ where
         Err(refusal) => return Ok(refusal),
     };
     let begin = |entry| boxed(handler(entry, request));
-    let encoded =
-        match Handling::new(&holder, entry, Grace::FromDeadline(caller), begin).finish().await {
-            Ok(reply) => codec.encode(&reply, Status::Replied.head()).map(Bytes::from).map(Ok),
-            Err(error) => codec.encode(&error, Vec::new()).map(Bytes::from).map(Err),
-        };
+    let handling = Handling::new(&holder, entry, Grace::FromDeadline(caller), begin);
+    // The node is about to end. Its caller then learns that the call may have run, and repeats it if it is idempotent.
+    let Some(result) = handling.finish().await else { return pending().await };
+    let encoded = match result {
+        Ok(reply) => codec.encode(&reply, Status::Replied.head()).map(Bytes::from).map(Ok),
+        Err(error) => codec.encode(&error, Vec::new()).map(Bytes::from).map(Err),
+    };
     if let Some(saved) = saved
         && let Err(error) = saved.await.unwrap_or_else(|_| Err("its node has ended".into()))
     {

@@ -25,8 +25,7 @@ use crate::{
     event::{Event, Stats},
     hand_over::{self, MAX_BATCHES},
     holder::{Holder, Table, tag},
-    leave::leave,
-    receiver, search,
+    leave, receiver, search,
     shards::{Load, Shards, Value},
     store,
     tokens::Subject,
@@ -39,6 +38,12 @@ use crate::{
 pub trait Hosted: Send + Sync {
     /// The hook of the leave, which is cut off at `deadline`.
     fn leave(self: Arc<Self>, deadline: Instant) -> Boxed<Result<(), String>>;
+    /// Hands over what had to wait for the hooks of the leave.
+    fn finish_leave(self: Arc<Self>, deadline: Instant) -> Boxed<()>;
+    /// The keys that the leave has not handed over, and that no store has.
+    fn lost_keys(&self) -> usize;
+    /// The handlers and saves that the leave has cancelled.
+    fn cancelled_work(&self) -> usize;
     /// Notes that members had declared this node failed.
     fn on_dropped(&self);
     fn stats(&self) -> Stats;
@@ -89,6 +94,9 @@ impl<T: Value> Shards<T> {
             doubts: Notify::new(),
             inherits: Notify::new(),
             asking: Default::default(),
+            batches: Semaphore::new(MAX_BATCHES),
+            handlers_cancelled: Latch::new(),
+            saves_cancelled: Latch::new(),
             awaited: Latch::new(),
             closed: Latch::new(),
             stopped: Latch::new(),
@@ -109,7 +117,19 @@ impl<T: Value> Shards<T> {
 
 impl<T: Value> Hosted for Holder<T> {
     fn leave(self: Arc<Self>, deadline: Instant) -> Boxed<Result<(), String>> {
-        boxed(async move { leave(&self, deadline).await })
+        boxed(async move { leave::leave(&self, deadline).await })
+    }
+
+    fn finish_leave(self: Arc<Self>, deadline: Instant) -> Boxed<()> {
+        boxed(async move { leave::finish(&self, deadline).await })
+    }
+
+    fn lost_keys(&self) -> usize {
+        self.table.lock().lost_keys()
+    }
+
+    fn cancelled_work(&self) -> usize {
+        self.table.lock().leftovers.cancelled_work
     }
 
     fn on_dropped(&self) {
@@ -176,18 +196,17 @@ async fn stay_awake<T>(holder: Arc<Holder<T>>) {
 }
 
 /// Starts a sender for each member that owns partitions which this one holds. Returns when the node has ended.
-async fn follow_owners<T: Value>(holder: &Arc<Holder<T>>) {
+pub(crate) async fn follow_owners<T: Value>(holder: &Arc<Holder<T>>) {
     let mut owners = holder.owners.clone();
-    let batches = Arc::new(Semaphore::new(MAX_BATCHES));
     let mut senders = JoinSet::new();
     let mut receivers = BTreeSet::new();
     let mut search_at = None;
     loop {
         let changed = holder.changed.notified();
         for to in hand_over::misplaced(holder).into_keys().filter(|to| receivers.insert(*to)) {
-            let (holder, batches) = (holder.clone(), batches.clone());
+            let holder = holder.clone();
             senders.spawn(boxed(async move {
-                hand_over::push(&holder, to, &batches).await;
+                hand_over::push(&holder, to).await;
                 to
             }));
         }
@@ -270,8 +289,10 @@ async fn report_losses<T: Value>(holder: Arc<Holder<T>>) {
 
 impl<T> Drop for StopOnDrop<T> {
     fn drop(&mut self) {
-        self.0.close();
+        // No partition moves any more.
+        self.0.table.lock().leftovers.rejected.clear();
         self.0.stopped.set();
+        self.0.close();
     }
 }
 

@@ -15,7 +15,6 @@ use rumormill_state::{MemberChange, MemberChanges, Readiness, Removal};
 use rumormill_transport_api::{NodeId, excerpt};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    sync::Semaphore,
     time::{Instant, sleep_until, timeout},
 };
 use tracing::{debug, warn};
@@ -64,8 +63,8 @@ pub(crate) fn misplaced<T>(holder: &Holder<T>) -> BTreeMap<NodeId, BTreeSet<u32>
     misplaced
 }
 
-/// Offers a member its partitions until this one holds none of them. `batches` limits the memory of all senders.
-pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId, batches: &Semaphore) {
+/// Offers a member its partitions until this one holds none of them.
+pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId) {
     let mut sender =
         Sender { holder, to, closing: BTreeMap::new(), postponed: BTreeSet::new(), refusals: 0 };
     let mut failures = 0;
@@ -87,7 +86,7 @@ pub(crate) async fn push<T: Value>(holder: &Holder<T>, to: NodeId, batches: &Sem
         };
         ready.sort_by_key(|partition| !sender.closing.contains_key(partition));
         if !ready.is_empty() {
-            let _permit = batches.acquire().await;
+            let _permit = holder.batches.acquire().await;
             match sender.send_batch(&ready).await {
                 Some(0) => (),
                 Some(_) => failures = 0,
@@ -338,11 +337,12 @@ impl<T: Value> Sender<'_, T> {
     }
 
     /// Forgets the partitions that were taken, and resumes the others.
-    fn settle(&self, batch: &Batch, Taken { partitions, problem, .. }: Taken<'_>) {
+    fn settle(&self, batch: &Batch, Taken { partitions, rejected, problem }: Taken<'_>) {
         if !problem.is_empty() {
             self.warn(&problem.replace(char::is_control, " "));
         }
         let taken = BTreeSet::from_iter(partitions);
+        let owners = self.holder.owners.current();
         // Declared before the lock, so that the program's values are dropped without it.
         let mut forgotten = Vec::new();
         let mut table = self.holder.table.lock();
@@ -350,6 +350,14 @@ impl<T: Value> Sender<'_, T> {
             let is_taken = taken.contains(&partition);
             table.tokens.settle(partition, is_taken.then_some(self.to));
             forgotten.extend(is_taken.then(|| table.clear(partition)));
+            table.leftovers.rejected.remove(&partition);
+        }
+        // Outside of a leave, a partition stays whole.
+        if !table.tokens.is_running() {
+            for key in rejected {
+                let partition = owners.partition(key);
+                table.leftovers.rejected.entry(partition).or_default().push(key.into());
+            }
         }
     }
 

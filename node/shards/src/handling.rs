@@ -3,7 +3,7 @@
 //! A protocol drops a handler at the deadline of its call. If the call has begun late, that happens in an ordinary wait,
 //! and would leave half a change. So a handler that has borrowed its value mutably goes on in a task of its own.
 
-use std::{sync::Arc, thread::panicking, time::Duration};
+use std::{future::pending, sync::Arc, thread::panicking, time::Duration};
 
 use rumormill_primitives::task::{Boxed, boxed};
 use rumormill_protocol::Caller;
@@ -48,10 +48,21 @@ impl<'a, T: Value, R: Send + 'static> Handling<'a, T, R> {
         Self { holder, cell, loan, future: Some(handler(entry)), grace }
     }
 
-    pub(crate) async fn finish(mut self) -> R {
-        let output = self.future.as_mut().expect("invariant: a handler ends once").await;
+    /// Waits for the handler. Returns `None` if it still has its key when a leave cannot wait any longer.
+    pub(crate) async fn finish(mut self) -> Option<R> {
+        let cancelled = async {
+            self.holder.handlers_cancelled.wait().await;
+            if self.cell.lock().state.current(self.loan).is_none() {
+                pending().await
+            }
+        };
+        let output = tokio::select! {
+            biased;
+            output = self.future.as_mut().expect("invariant: a handler ends once") => output,
+            () = cancelled => return None,
+        };
         self.future = None;
-        output
+        Some(output)
     }
 
     /// Lets a writer go on for so long, without its caller.
@@ -76,9 +87,10 @@ impl<T: Value, R: Send + 'static> Drop for Handling<'_, T, R> {
         let loan = self.cell.lock().state.current(self.loan);
         let is_writing = loan.is_some_and(|loan| loan.is_writing);
         let user = self.loan.user;
+        let may_go_on = is_writing && !self.holder.handlers_cancelled.is_set();
         match self.grace {
-            Grace::FromNow if is_writing => return self.prolong(future, GRACE),
-            Grace::FromDeadline(caller) if is_writing => {
+            Grace::FromNow if may_go_on => return self.prolong(future, GRACE),
+            Grace::FromDeadline(caller) if may_go_on => {
                 return self.prolong(future, caller.time_left() + GRACE);
             }
             // A timer has no caller that would notice.

@@ -32,6 +32,7 @@ use crate::{
     event::{Event, Stats},
     history::History,
     key::{Cell, Lease, State},
+    leftovers::Leftovers,
     shards::Value,
     timers::Timers,
     tokens::Tokens,
@@ -70,6 +71,12 @@ pub(crate) struct Holder<T> {
     pub(crate) inherits: Notify,
     /// The member asks for one set of partitions at a time.
     pub(crate) asking: tokio::sync::Mutex<()>,
+    /// Limits the memory of all senders. Each has a permit while it reads frozen values.
+    pub(crate) batches: Semaphore,
+    /// Set when a leave has no more time for the handlers that have their keys.
+    pub(crate) handlers_cancelled: Latch,
+    /// Set a little later, when it has none for saves.
+    pub(crate) saves_cancelled: Latch,
     /// Set when the program waits for the remaining keys.
     pub(crate) awaited: Latch,
     /// Set when no further handler starts. The keys that are left are the program's.
@@ -96,6 +103,7 @@ pub(crate) struct Table<T> {
     /// Whether the member has asked for the partitions that it lacks under the present owners.
     pub(crate) has_searched: bool,
     pub(crate) absences: Absences,
+    pub(crate) leftovers: Leftovers<T>,
     /// Limits the warnings that name a key, by their text.
     warnings: LogLimiter<&'static str>,
     pub(crate) stats: Stats,
@@ -135,7 +143,9 @@ impl<T> Holder<T> {
     }
 
     pub(crate) fn count_cancelled(&self) {
-        self.table.lock().stats.cancelled_handlers += 1;
+        let mut table = self.table.lock();
+        table.stats.cancelled_handlers += 1;
+        table.leftovers.cancelled_work += usize::from(self.handlers_cancelled.is_set());
     }
 
     /// Returns the epoch of a live member.
@@ -180,6 +190,7 @@ impl<T> Holder<T> {
 
     pub(crate) fn close(&self) {
         self.table.lock().tokens.close();
+        self.handlers_cancelled.set();
         self.closed.set();
         self.changed.notify_waiters();
     }
@@ -216,6 +227,7 @@ impl<T> Table<T> {
             stuck: BTreeSet::new(),
             has_searched: false,
             absences: Absences::default(),
+            leftovers: Leftovers::default(),
             warnings: LogLimiter::new(MAX_WARNING_KINDS),
             stats: Stats::default(),
         }

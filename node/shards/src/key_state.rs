@@ -52,6 +52,8 @@ pub(crate) enum SaveEnd<T> {
     Saved(Option<T>),
     /// The store may have the former value or the new one, which may have had a timer.
     Failed { has_timer: bool },
+    /// The value is inherited, and stays so.
+    Interrupted(T),
 }
 
 /// Why the handler of a timer begins.
@@ -270,13 +272,16 @@ impl<T, R> KeyState<T, R> {
         self.phase = value.map_or(Phase::Absent, |value| Phase::Idle(value, Changes::Acked));
     }
 
-    /// Returns what has to be saved, and the round that waits for it. An inherited value has none.
-    pub(crate) fn begin_save(&mut self) -> (Option<T>, Option<R>) {
+    /// Returns what has to be saved, if anything, and the round that waits for it. An inherited value has none.
+    pub(crate) fn begin_save(&mut self) -> Option<(Option<T>, Option<R>)> {
         match replace(&mut self.phase, Phase::Saving) {
-            Phase::Idle(value, Changes::Acked) => (Some(value), None),
-            Phase::Idle(value, Changes::Pending(round)) => (Some(value), Some(round)),
-            Phase::Removed(round) => (None, Some(round)),
-            _ => unreachable!("invariant: only a change is saved, and in its key's turn"),
+            Phase::Idle(value, Changes::Acked) => Some((Some(value), None)),
+            Phase::Idle(value, Changes::Pending(round)) => Some((Some(value), Some(round))),
+            Phase::Removed(round) => Some((None, Some(round))),
+            phase => {
+                self.phase = phase;
+                None
+            }
         }
     }
 
@@ -288,6 +293,7 @@ impl<T, R> KeyState<T, R> {
             SaveEnd::Saved(None) => self.timer.is_set = false,
             // Only the store knows what a failed save has done, so the next user loads the key.
             SaveEnd::Failed { has_timer } => self.timer.is_set |= has_timer,
+            SaveEnd::Interrupted(value) => self.phase = Phase::Idle(value, Changes::Acked),
         }
     }
 }

@@ -1,17 +1,23 @@
 //! The part of shards in the leave of their node.
+//!
+//! No key takes another one with it. Work that keeps a partition here is cancelled shortly before the time is up. A
+//! value that cannot move goes to the program, and the rest of its partition moves when the hooks have ended, since the
+//! next holder would load that key before the program has written it.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_endpoint::{Features, Retry};
 use rumormill_protocol::{Caller, ErrorKind, Protocol, Protocols};
-use rumormill_state::{Member, Owners, Readiness};
+use rumormill_state::{Owners, Readiness, View};
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{debug, warn};
 
 use crate::{
-    holder::{Holder, tag},
+    driver::follow_owners,
+    holder::{Holder, Table, tag},
+    shards::Value,
     waits::{LATE_TIMEOUT, doubling, retry_at},
 };
 
@@ -33,28 +39,21 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
     let deadline = deadline - HOOK_MARGIN;
     holder.table.lock().tokens.begin_leave();
     holder.table.lock().arriving.clear();
-    let out_of_time = async {
-        // A hook that waits for the remaining keys needs time to write them.
-        sleep_until(deadline - deadline.saturating_duration_since(Instant::now()) / 4).await;
-        drop(timeout_at(deadline, holder.awaited.wait()).await);
+    let mut has_takers = None;
+    let moving = async {
+        has_takers = Some(hand_over(holder).await);
+        holder.idle().await;
     };
-    let has_takers = tokio::select! {
+    tokio::select! {
         biased;
-        has_takers = hand_over(holder) => Some(has_takers),
-        () = out_of_time => None,
-    };
-    holder.table.lock().tokens.close();
-    holder.changed.notify_waiters();
-    let has_tasks = {
-        let table = holder.table.lock();
-        table.save.is_some() || table.stats.singleton.is_some()
-    };
-    if has_tasks {
-        drop(timeout_at(deadline, holder.idle()).await);
+        () = moving => (),
+        () = run_out_of_time(holder, deadline) => holder.table.lock().tokens.close(),
     }
-    // Counted first, since the program takes the keys as soon as the shards are closed.
-    let keys = unsaved(holder);
-    let timers = holder.table.lock().waiting_timers();
+    set_aside(holder);
+    let (keys, timers, has_rejected) = {
+        let table = holder.table.lock();
+        (table.lost_keys(), table.waiting_timers(), !table.leftovers.rejected.is_empty())
+    };
     holder.close();
     if timers > 0 && keys == 0 {
         warn!(
@@ -64,6 +63,9 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
     }
     if keys > 0 {
         let reason = match has_takers {
+            Some(_) if has_rejected => {
+                "their values cannot be encoded or decoded; see the warnings"
+            }
             Some(_) => "no member is left to take them",
             None => {
                 "the time is over; see the warnings, check min_members, or raise leave.deadline"
@@ -73,54 +75,116 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
             "{keys} keys were not handed over, since {reason}. `Shards::remaining` returns them"
         ));
     }
+    if !has_rejected {
+        withdraw(holder, deadline, has_takers == Some(true)).await;
+    }
+    Ok(())
+}
+
+/// Hands over the partitions whose rejected values were set aside. The hooks have ended.
+pub(crate) async fn finish<T: Value>(holder: &Arc<Holder<T>>, deadline: Instant) {
+    // A value may have changed since its last offer, so further ones can be rejected.
+    while !take(&mut holder.table.lock().leftovers.rejected).is_empty() {
+        debug!(placement = &*holder.name, "hands partitions over without their rejected values");
+        holder.table.lock().tokens.resume_offers();
+        let has_takers = tokio::select! {
+            biased;
+            has_takers = hand_over(holder) => has_takers,
+            () = follow_owners(holder) => false,
+            () = sleep_until(deadline) => false,
+        };
+        holder.table.lock().tokens.close();
+        if has_takers {
+            set_aside(holder);
+        } else {
+            holder.table.lock().leftovers.rejected.clear();
+        }
+        if holder.table.lock().tokens.count() == 0 {
+            return withdraw(holder, deadline, has_takers).await;
+        }
+    }
+}
+
+/// Waits until no further partition can move, and closes the tokens. Returns whether other members take keys.
+async fn hand_over<T>(holder: &Holder<T>) -> bool {
+    let has_work = {
+        let table = holder.table.lock();
+        table.lost_keys() > 0 || table.waiting_timers() > 0
+    };
+    if has_work {
+        // A successor may have started, whose tag is still on its way.
+        let successor = holder.state.wait_for(|view| has_takers(holder, view));
+        drop(timeout_at(Instant::now() + LATE_TIMEOUT, successor).await);
+    }
+    loop {
+        let changed = holder.changed.notified();
+        let may_move = has_takers(holder, &holder.state.view());
+        {
+            let Table { tokens, leftovers, .. } = &mut *holder.table.lock();
+            // Without takers, only the answers to its offers are worth waiting for.
+            let stays = |partition: &u32| !may_move || leftovers.rejected.contains_key(partition);
+            if tokens.held().filter(stays).count() == tokens.count() {
+                // With the same lock, so that no offer begins that would be cut off.
+                tokens.close();
+                holder.changed.notify_waiters();
+                return may_move;
+            }
+        }
+        tokio::select! {
+            biased;
+            () = changed => (),
+            Some(_) = holder.state.wait_for(|view| has_takers(holder, view) != may_move) => (),
+        }
+    }
+}
+
+/// Returns when the hand-over has to end. Shortly before, it cancels the work that keeps partitions here.
+async fn run_out_of_time<T>(holder: &Holder<T>, deadline: Instant) {
+    let time = deadline.saturating_duration_since(Instant::now());
+    let step = (time / 16).min(MAX_CANCEL_STEP);
+    let last_start = deadline - 4 * step;
+    // A hook that waits for the remaining keys needs time to write them.
+    sleep_until(last_start - time / 4).await;
+    drop(timeout_at(last_start, holder.awaited.wait()).await);
+    debug!(placement = &*holder.name, "the leave is running out of time, and cancels slow work");
+    let began = Instant::now();
+    // Fast handlers get one step to end, and the saves of the cancelled ones another.
+    holder.table.lock().tokens.stop_handlers();
+    holder.changed.notify_waiters();
+    sleep_until(began + step).await;
+    holder.handlers_cancelled.set();
+    sleep_until(began + 2 * step).await;
+    holder.saves_cancelled.set();
+    sleep_until(began + 4 * step).await;
+}
+
+/// Sets the rejected values aside. Without a member that could take the other keys, the program gets those, too.
+fn set_aside<T>(holder: &Holder<T>) {
+    let has_takers = has_takers(holder, &holder.state.view());
+    let mut table = holder.table.lock();
+    table.leftovers.rejected.retain(|_, _| has_takers);
+    table.set_aside();
+}
+
+fn has_takers<T>(holder: &Holder<T>, view: &View) -> bool {
+    view.iter().any(|member| {
+        !member.is_local()
+            && member.matches(holder.placement.selector())
+            && member.readiness() != Some(Readiness::Draining)
+    })
+}
+
+/// Stops announcing the shards. If other members have taken the keys, waits for the calls that are still on their way.
+async fn withdraw<T>(holder: &Holder<T>, deadline: Instant, has_takers: bool) {
     let selector = holder.placement.selector();
     let was_candidate = holder.state.view().get(holder.own).is_some_and(|it| it.matches(selector));
     holder.state.update(|edit| _ = edit.remove_tag(&tag(&holder.name))).unwrap_or_default();
-    if was_candidate && has_takers == Some(true) {
+    if was_candidate && has_takers {
         // A caller cannot know whether a call has run whose holder is gone, and would have to fail it.
         let limit = deadline.min(Instant::now() + LATE_TIMEOUT);
         let is_confirmed = timeout_at(limit, confirmations(holder)).await.is_ok();
         debug!(placement = &*holder.name, is_confirmed, "the wait for late calls has ended");
     }
-    Ok(())
-}
-
-/// Waits until no further partition can move, and returns whether other members take keys.
-async fn hand_over<T>(holder: &Holder<T>) -> bool {
-    let is_taker = |member: &Member| {
-        !member.is_local()
-            && member.matches(holder.placement.selector())
-            && member.readiness() != Some(Readiness::Draining)
-    };
-    if unsaved(holder) > 0 || holder.table.lock().waiting_timers() > 0 {
-        // A successor may have started, whose tag is still on its way.
-        let successor = holder.state.wait_for(|view| view.iter().any(is_taker));
-        drop(timeout_at(Instant::now() + LATE_TIMEOUT, successor).await);
-    }
-    loop {
-        let changed = holder.changed.notified();
-        let has_takers = holder.state.view().iter().any(is_taker);
-        let (count, held) = {
-            let tokens = &holder.table.lock().tokens;
-            (tokens.count(), tokens.held().count())
-        };
-        // Without takers, only the answers to its offers are worth waiting for.
-        if count == 0 || (!has_takers && count == held) {
-            return has_takers;
-        }
-        tokio::select! {
-            biased;
-            () = changed => (),
-            Some(_) = holder.state.wait_for(|view| view.iter().any(is_taker) != has_takers) => (),
-        }
-    }
-}
-
-/// Returns the number of keys that no store has.
-fn unsaved<T>(holder: &Holder<T>) -> usize {
-    let table = holder.table.lock();
-    let cells = table.partitions.iter().flat_map(|partition| partition.keys.values());
-    cells.filter(|cell| cell.lock().state.is_unsaved(table.save.is_some())).count()
 }
 
 /// Waits until each member and client has seen that this node no longer announces the shards.
@@ -162,3 +226,5 @@ const PROTOCOL: &str = "rumormill/leaves/1";
 const RETRY: Retry = doubling(Duration::from_millis(20), Duration::from_millis(250));
 /// The hook ends so much before it would be cut off, so that its report has the number of keys.
 const HOOK_MARGIN: Duration = Duration::from_millis(50);
+/// The time between the steps in which slow work is cancelled. The last partitions then have two such steps to move.
+const MAX_CANCEL_STEP: Duration = Duration::from_secs(1);

@@ -45,6 +45,7 @@ mod handling;
 mod holder;
 mod key;
 mod leave;
+mod leftovers;
 mod receiver;
 mod search;
 mod store;

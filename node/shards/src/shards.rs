@@ -18,8 +18,9 @@ use crate::{
     error::ShardsError,
     event::{Event, Stats},
     holder::{BoxError, Holder},
+    leftovers,
     queue::MAX_CALLS,
-    receiver, store,
+    store,
     streams::{self, MAX_STREAMS},
     timers::{self, Timers},
 };
@@ -298,10 +299,11 @@ impl<T: Value> Shards<T> {
     }
 
     /// Waits until the node leaves, and returns the keys that no member has taken, with their values. That happens
-    /// if all members leave together, or if the deadline of the leave is too short. A later call returns none.
+    /// if all members leave together, if the deadline of the leave is too short, or if a value cannot be encoded or
+    /// decoded. It returns each key once.
     ///
     /// A key whose hand-over was cut off is among them, although the other member may have it, too. Keys that are
-    /// [saved](Self::save) are not.
+    /// [saved](Self::save) are not, and neither is one whose [`Entry`] the program still has.
     ///
     /// Call it in a hook of `before_leave`. No other member loads these keys until the hooks have ended, and the
     /// hand-over leaves a quarter of their time to such a hook.
@@ -318,19 +320,7 @@ impl<T: Value> Shards<T> {
     /// # Ok(()) }
     /// ```
     pub async fn remaining(&self) -> Vec<(String, T)> {
-        let holder = &self.holder;
-        holder.awaited.set();
-        holder.closed.wait().await;
-        holder.idle().await;
-        let mut table = holder.table.lock();
-        let has_store = table.save.is_some();
-        let cells = Vec::from_iter((0..holder.partitions).flat_map(|it| table.clear(it)));
-        drop(table);
-        let unsaved = cells.iter().filter_map(|(key, cell)| {
-            let state = &mut cell.lock().state;
-            Some((key.to_string(), state.is_unsaved(has_store).then(|| state.take())??))
-        });
-        unsaved.chain(receiver::cut_off(holder)).collect()
+        leftovers::remaining(&self.holder).await
     }
 
     /// What this member holds now, and what it has moved. The metrics of the node have the same.

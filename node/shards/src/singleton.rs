@@ -139,7 +139,7 @@ async fn run(
         info!(singleton, "a singleton has to stop on this node");
         end = End::Stopped;
         drop(stop);
-        drop(timeout_at(Instant::now() + STOP_TIMEOUT, holder.closed.wait()).await);
+        drop(timeout_at(Instant::now() + STOP_TIMEOUT, holder.handlers_cancelled.wait()).await);
         abort.abort();
         pending().await
     };
@@ -151,6 +151,7 @@ async fn run(
     match joined {
         Ok(outcome) => outcome.map(|()| end).map_err(|error| with_causes(&*error)),
         Err(error) if error.is_cancelled() => {
+            holder.count_cancelled();
             Err("it has not stopped in time, and was dropped".into())
         }
         Err(error) => Err(error.to_string()),
@@ -185,7 +186,7 @@ fn stats(table: &mut Table<()>) -> &mut SingletonStats {
     table.stats.singleton.get_or_insert_default()
 }
 
-/// How long a task may take to stop. It is dropped then, or when the time of its node's leave is over.
+/// How long a task may take to stop. It is dropped then, or when the time of its node's leave is nearly over.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the owner asks the members for a token that has not arrived.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);

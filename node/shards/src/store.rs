@@ -191,7 +191,9 @@ async fn save<T: Value>(lease: &Lease<T>) {
     let (mut value, round) = {
         let mut inner = cell.lock();
         inner.busy_since = Instant::now();
-        inner.state.begin_save()
+        // At the end of a leave, the program may have taken the value.
+        let Some(begun) = inner.state.begin_save() else { return };
+        begun
     };
     // The changes of a round are not acknowledged yet, and its callers wait. An inherited value has no other copy.
     let attempts = if round.is_some() { 1 } else { MAX_INHERITED_ATTEMPTS };
@@ -199,18 +201,35 @@ async fn save<T: Value>(lease: &Lease<T>) {
     let copy =
         value.as_ref().filter(|_| round.is_none()).and_then(|it| encode(it, Vec::new()).ok());
     let restore = || without_panic(|| Codec::default().decode(copy.as_ref()?).ok()).ok()?;
-    let mut saved = Ok(());
-    for failures in 0..attempts {
-        if failures > 0 {
+    let saving = async {
+        let mut failures = 0;
+        loop {
+            let saved = attempt(holder, &*save, &cell.key, value.as_mut()).await;
+            failures += 1;
+            if saved.is_ok() || failures == attempts {
+                return saved;
+            }
+            value = restore().or_else(|| value.take());
             sleep_until(retry_at(INHERITED_RETRY, failures)).await;
         }
-        saved = attempt(&*save, &cell.key, value.as_mut()).await;
-        count(holder, &cell.key, &saved);
-        if saved.is_ok() {
-            break;
-        }
+    };
+    let saved = tokio::select! {
+        biased;
+        () = holder.saves_cancelled.wait() => None,
+        saved = saving => Some(saved),
+    };
+    if saved != Some(Ok(())) {
         value = restore().or(value);
     }
+    if saved.is_none() {
+        holder.table.lock().leftovers.cancelled_work += 1;
+        holder.warn_of_key(&cell.key, "a save is cancelled", CANCELLED);
+        // The next holder saves it.
+        if let Some(value) = value.take_if(|_| round.is_none()) {
+            return cell.lock().state.end_save(SaveEnd::Interrupted(value));
+        }
+    }
+    let saved = saved.unwrap_or_else(|| Err(CANCELLED.into()));
     let dropped = value.take_if(|_| saved.is_err());
     let has_timer = dropped.as_ref().is_some_and(|value| holder.table.lock().has_timer(value));
     if value.is_none() {
@@ -230,29 +249,30 @@ async fn save<T: Value>(lease: &Lease<T>) {
     }
 }
 
-async fn attempt<T>(save: &SaveFn<T>, key: &str, value: Option<&mut T>) -> Saved {
+async fn attempt<T>(
+    holder: &Holder<T>,
+    save: &SaveFn<T>,
+    key: &str,
+    value: Option<&mut T>,
+) -> Saved {
     let mut saving = save(key.into(), value);
     let saving = poll_fn(|cx| {
         without_panic(|| saving.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
     });
-    timeout(STORE_TIMEOUT, saving)
-        .await
-        .map_err(|_| TIMED_OUT)?
-        .map_err(|error| with_causes(&*error))
-}
-
-fn count<T>(holder: &Holder<T>, key: &str, saved: &Saved) {
+    let saved = timeout(STORE_TIMEOUT, saving).await.unwrap_or_else(|_| Err(TIMED_OUT.into()));
+    let saved = saved.map_err(|error| with_causes(&*error));
     let mut table = holder.table.lock();
-    let Err(error) = saved else { return table.stats.saves += 1 };
-    table.stats.failed_saves += 1;
+    table.stats.saves += u64::from(saved.is_ok());
+    table.stats.failed_saves += u64::from(saved.is_err());
     drop(table);
-    holder.warn_of_key(key, "a key cannot be saved", error);
+    saved.inspect_err(|error| holder.warn_of_key(key, "a key cannot be saved", error))
 }
 
 /// How long a load or a save may take, so that a dead connection to the store does not block its key for good.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The loads that run at a time, with or without a caller. Further ones fail at once.
 pub(crate) const MAX_LOADS: usize = 1 << 16;
+const CANCELLED: &str = "its holder leaves, and the store has not answered in time";
 const TIMED_OUT: &str = "the store has not answered in time";
 /// The inherited values that are saved at a time. The others wait, unless a call needs them.
 const MAX_INHERITED_SAVES: usize = 64;

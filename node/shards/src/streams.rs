@@ -65,7 +65,7 @@ where
     let begin = |entry| boxed(handler(entry, request, items));
     let result = tokio::select! {
         biased;
-        result = Handling::new(&holder, entry, Grace::FromNow, begin).finish() => result,
+        result = Handling::new(&holder, entry, Grace::FromNow, begin).finish() => result.ok_or_else(moved)?,
         error = &mut ending => return Err(error.into()),
     };
     let is_saved = async {

@@ -126,12 +126,14 @@ enum Token {
     Orphaned,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Running,
     /// The member takes and makes no further tokens.
     Leaving,
     /// It runs no further handlers either.
+    Stopping,
+    /// Nor does it offer further tokens.
     Closed,
 }
 
@@ -166,7 +168,7 @@ impl Tokens {
     pub(crate) fn access(&self, partition: u32) -> Access {
         let Slot { token, hint, is_doubted, .. } = self.slots[partition as usize];
         match token {
-            Token::Held { .. } if self.phase != Phase::Closed && !is_doubted => Access::Granted,
+            Token::Held { .. } if self.phase < Phase::Stopping && !is_doubted => Access::Granted,
             Token::Absent => Access::Absent { hint },
             _ => Access::Moving,
         }
@@ -181,7 +183,7 @@ impl Tokens {
     pub(crate) fn exit(&mut self, partition: u32) -> bool {
         let slot = &mut self.slots[partition as usize];
         *slot.running() -= 1;
-        slot.token == Token::Closing { running: 0 } || self.phase == Phase::Closed
+        slot.token == Token::Closing { running: 0 } || self.phase >= Phase::Stopping
     }
 
     /// Whether a partition is closing, and cannot be frozen yet.
@@ -255,8 +257,18 @@ impl Tokens {
         }
     }
 
+    pub(crate) fn stop_handlers(&mut self) {
+        self.phase = self.phase.max(Phase::Stopping);
+    }
+
     pub(crate) fn close(&mut self) {
         self.phase = Phase::Closed;
+    }
+
+    /// Lets a closed member offer the tokens that it still has.
+    pub(crate) fn resume_offers(&mut self) {
+        debug_assert_eq!(self.phase, Phase::Closed);
+        self.phase = Phase::Stopping;
     }
 }
 

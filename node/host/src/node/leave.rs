@@ -81,8 +81,8 @@ impl Operator<'_> {
         configured.unwrap_or(crate::config::Leave::DEFAULT_DEADLINE)
     }
 
-    /// What the leave has cut off; `None` until [`Node::leave`] has returned. The node also logs a warning if
-    /// there was anything.
+    /// The field `drain` of the report of [`Node::leave`]; `None` until the node has left. The node also logs a
+    /// warning if the leave has cut anything off.
     ///
     /// ```
     /// # async fn example(node: rumormill::Node) {
@@ -93,13 +93,17 @@ impl Operator<'_> {
     /// # }
     /// ```
     pub fn drain_report(self) -> Option<DrainReport> {
-        self.0.0.shutdown_report.get().map(|(_, report)| report.clone())
+        self.0.0.shutdown_report.get().map(|report| report.drain.clone())
     }
 }
 
 impl Node {
     /// Runs the leave of the node with the work of the broker and the admin API, and then stops that API.
-    pub(super) async fn drain_and_leave(&self) -> (ShutdownReport, DrainReport) {
+    pub(super) async fn drain_and_leave(&self) -> ShutdownReport {
+        #[cfg(feature = "typed")]
+        let after_hooks = async |deadline| self.0.shards.finish_leave(deadline).await;
+        #[cfg(not(feature = "typed"))]
+        let after_hooks = async |_| DrainReport::default();
         let open_calls = async {
             #[cfg(feature = "admin")]
             if let Some(hooks) = self.0.admin.hooks() {
@@ -122,18 +126,20 @@ impl Node {
         #[cfg(not(feature = "broker"))]
         let stop_broker = async |_| true;
         let allowed = self.operator().leave_deadline();
-        let (leave, report, drained) =
-            self.core().leave(allowed, self.clone(), open_calls, stop_broker, last_calls).await;
+        let (leave, report, drain) = self
+            .core()
+            .leave(allowed, self.clone(), after_hooks, open_calls, stop_broker, last_calls)
+            .await;
         #[cfg(feature = "admin")]
         self.0.admin.stop(self.0.has_left.clone());
         #[cfg(not(feature = "admin"))]
         self.0.has_left.send_replace(true);
-        let shutdown = ShutdownReport {
+        ShutdownReport {
             leave,
             report,
+            drain,
             #[cfg(feature = "broker")]
             broker,
-        };
-        (shutdown, drained)
+        }
     }
 }

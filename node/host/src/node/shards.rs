@@ -8,9 +8,9 @@ use rumormill_shards::{
     Hosted, Load, ShardClient, Shards, ShardsError, SingletonStats, Stats, Stop, Value,
 };
 use rumormill_state::Placement;
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinSet, time::Instant};
 
-use super::Node;
+use super::{DrainReport, Node};
 use crate::metrics::{Family, families};
 
 /// The shards of each placement, by its name.
@@ -135,6 +135,17 @@ impl HeldShards {
     /// Returns the default of `leave.deadline`, if the node holds shards.
     pub(super) fn default_deadline(&self) -> Option<Duration> {
         (!self.0.lock().is_empty()).then_some(LEAVE_DEADLINE)
+    }
+
+    /// Hands over the keys that have waited for the hooks of the leave, and returns what the shards have cut off.
+    pub(super) async fn finish_leave(&self, deadline: Instant) -> DrainReport {
+        let all = Vec::from_iter(self.0.lock().iter().map(|(_, hosted)| hosted.clone()));
+        let moves = all.iter().map(|hosted| hosted.clone().finish_leave(deadline));
+        moves.collect::<JoinSet<_>>().join_all().await;
+        let mut report = DrainReport::default();
+        report.lost_keys = all.iter().map(|hosted| hosted.lost_keys()).sum();
+        report.cancelled_work = all.iter().map(|hosted| hosted.cancelled_work()).sum();
+        report
     }
 }
 

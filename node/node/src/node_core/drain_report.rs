@@ -26,6 +26,11 @@ pub struct DrainReport {
     pub unsent_broadcasts: u64,
     /// The same for changes of shared values.
     pub unsent_changes: u64,
+    /// Keys of shards that no member has taken and no store has. They are lost, unless the program has kept what
+    /// `Shards::remaining` returns.
+    pub lost_keys: usize,
+    /// Handlers, timers and saves of shards, and singletons, that were cancelled so that their keys could move.
+    pub cancelled_work: usize,
 }
 
 impl DrainReport {
@@ -46,6 +51,12 @@ impl DrainReport {
         let Self { failed_hooks, cut_protocols, unsent_broadcasts, unsent_changes, .. } = self;
         for FailedHook { name, reason } in failed_hooks {
             warn!(hook = name, "a hook of the leave has not done its work: {reason}");
+        }
+        if self.cancelled_work > 0 {
+            warn!(
+                cancelled_work = self.cancelled_work,
+                "the leave has cancelled slow work of shards; make it faster, or raise leave.deadline"
+            );
         }
         if unsent_broadcasts + unsent_changes > 0 {
             warn!(

@@ -26,13 +26,15 @@ impl NodeCore {
     ///
     /// The other arguments end what the caller runs beside the node. Each is first polled or called at its step:
     ///
-    /// 1. `open_calls` waits for the calls that other processes have made through this node.
-    /// 2. `stop_broker` gets its time limit, and returns whether the broker has delivered everything.
-    /// 3. `last_calls` refuses further calls of those processes, and waits for the open ones.
+    /// 1. `after_hooks` gets its deadline, finishes what has waited for the hooks, and reports what is left.
+    /// 2. `open_calls` waits for the calls that other processes have made through this node.
+    /// 3. `stop_broker` gets its time limit, and returns whether the broker has delivered everything.
+    /// 4. `last_calls` refuses further calls of those processes, and waits for the open ones.
     pub async fn leave(
         &self,
         allowed: Duration,
         handle: impl Send + 'static,
+        after_hooks: impl AsyncFnOnce(Instant) -> DrainReport,
         open_calls: impl Future<Output = ()>,
         stop_broker: impl AsyncFnOnce(Duration) -> bool,
         last_calls: impl Future<Output = ()>,
@@ -40,11 +42,13 @@ impl NodeCore {
         self.begin_leave();
         let schedule = Schedule::new(allowed);
         let mut drained = DrainReport::default();
+        // A hook that was cut off has used up the time to drain, and must not cost further keys.
+        let after_hooks = async { drained = after_hooks(schedule.late_drain_end()).await };
         let has_ended = tokio::select! {
             biased;
             // Each reply would need a handshake, which ends the calls to the process that has the key now.
             _ = self.gossip.key_conflict() => self.protocols.drain(Instant::now()).await,
-            has_ended = self.drain_protocols(schedule, handle, open_calls) => has_ended,
+            has_ended = self.drain_protocols(schedule, handle, after_hooks, open_calls) => has_ended,
         };
         drained.note("calls and streams", has_ended);
         drained.failed_hooks = self.leave_hooks.close();
@@ -90,6 +94,7 @@ impl NodeCore {
         &self,
         schedule: Schedule,
         handle: impl Send + 'static,
+        after_hooks: impl Future,
         open_calls: impl Future,
     ) -> bool {
         let Self { gossip, protocols, state, leave_hooks, .. } = self;
@@ -104,6 +109,7 @@ impl NodeCore {
         // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
         protocols.set_handed_over(true);
         self.run_leave_hooks(schedule.drain_end, have_moved, handle).await;
+        after_hooks.await;
         let has_ended = protocols.drain(schedule.drain_end).await;
         // A service in another process cannot await its calls before the leave. Its handlers may have made some.
         timeout_at(schedule.drain_end, open_calls).await.is_ok() && has_ended
@@ -151,8 +157,7 @@ impl NodeCore {
             self.wait_to_be_found(schedule).await;
         }
         // A stuck handler has used up the time to drain, and must not cost these changes.
-        let until = schedule.drain_end.max(Instant::now() + schedule.remaining() / 2);
-        let is_flushed = timeout_at(until, state.flushed()).await.is_ok();
+        let is_flushed = timeout_at(schedule.late_drain_end(), state.flushed()).await.is_ok();
         let leave = gossip.leave(schedule.remaining()).await;
         let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
         let (topics, rumors, changes) =
@@ -229,6 +234,11 @@ impl Schedule {
     fn new(allowed: Duration) -> Self {
         let deadline = Instant::now() + allowed;
         Self { allowed, drain_end: deadline - (allowed / 4).min(MAX_RESERVE), deadline }
+    }
+
+    /// Returns the end of the drain, or half of the remaining time if that is later.
+    fn late_drain_end(self) -> Instant {
+        self.drain_end.max(Instant::now() + self.remaining() / 2)
     }
 
     /// Returns the time until the deadline.
