@@ -56,10 +56,13 @@ pub struct ShardStreamCall<C>(ShardCall<C>);
 /// The result of a call that has reached its end.
 type Outcome<C> = Result<<C as Call>::Reply, CallError<<C as Call>::Error>>;
 
-/// Why another attempt follows. No handler has run, or the call is idempotent.
+/// Why an attempt has not got the result of a handler.
 enum Miss {
     NotHere(Option<NodeId>),
+    /// Another attempt follows. No handler has run, or the call is idempotent.
     Gone(Error),
+    /// The call ends with this error.
+    Failed(Error),
 }
 
 impl ShardClient {
@@ -188,6 +191,7 @@ impl<C> ShardCall<C> {
                         // The caller has to learn if any attempt may have run.
                         last_error = last_error.filter(Error::may_have_run).or(Some(error));
                     }
+                    Err(Miss::Failed(error)) => return Err(after(last_error, error).into()),
                 }
             }
             if client.owners.has_ended() {
@@ -254,6 +258,15 @@ fn may_repeat(error: &Error, is_idempotent: bool) -> bool {
     }
 }
 
+/// Returns the last error of a call, with the kind of an earlier one if only that says that the call may have run.
+fn after(earlier: Option<Error>, last: Error) -> Error {
+    let Some(earlier) = earlier.filter(|it| it.may_have_run() && !last.may_have_run()) else {
+        return last;
+    };
+    let reason = format!("{}, and in the next attempt {}", earlier.reason(), last.reason());
+    Error::with_reason(earlier.kind(), earlier.node(), earlier.protocol(), &reason)
+}
+
 fn decode<C: Call>(
     reply: Result<Bytes, CallError>,
     key: &str,
@@ -274,13 +287,10 @@ fn decode<C: Call>(
         Err(CallError::Other(error)) if may_repeat(&error, C::IDEMPOTENT) => {
             return Err(Miss::Gone(error));
         }
-        Err(CallError::Other(error)) => return Ok(Err(error.into())),
+        Err(CallError::Other(error)) => return Err(Miss::Failed(error)),
         Err(other) => return Ok(Err(undecodable(&format_args!("{other:?}")))),
     };
-    Ok(match body_of(&reply, key, &error)? {
-        Ok(body) => codec.decode(body).map_err(|why| undecodable(&why)),
-        Err(refusal) => Err(refusal.into()),
-    })
+    Ok(codec.decode(body_of(&reply, key, &error)?).map_err(|why| undecodable(&why)))
 }
 
 /// Returns what follows the status of a reply, or the error with which the holder has refused the request.
@@ -288,15 +298,15 @@ fn body_of<'a>(
     reply: &'a [u8],
     key: &str,
     error: impl Fn(ErrorKind, &str) -> Error,
-) -> Result<Result<&'a [u8], Error>, Miss> {
+) -> Result<&'a [u8], Miss> {
     let Some((status, body)) = Status::decode(reply) else {
-        return Ok(Err(error(
+        return Err(Miss::Failed(error(
             ErrorKind::InvalidReply,
             "the reply cannot be decoded: its status is unknown",
         )));
     };
     let (kind, what) = match status {
-        Status::Replied => return Ok(Ok(body)),
+        Status::Replied => return Ok(body),
         Status::NotHere => return Err(Miss::NotHere(body.try_into().ok().map(NodeId))),
         Status::LoadFailed => (ErrorKind::Unavailable, "cannot be loaded"),
         Status::InvalidRequest => (ErrorKind::InvalidRequest, "cannot decode the request"),
@@ -305,7 +315,7 @@ fn body_of<'a>(
         Status::NotSaved => (ErrorKind::NotSaved, "cannot be saved"),
     };
     let reason = format!("the key '{}' {what}: {}", excerpt(key), String::from_utf8_lossy(body));
-    Ok(Err(error(kind, &reason)))
+    Err(Miss::Failed(error(kind, &reason)))
 }
 
 impl<C: Call> IntoFuture for ShardCall<C> {
@@ -346,10 +356,10 @@ impl<C: StreamCall> IntoFuture for ShardStreamCall<C> {
                     Some(_) = client.owners.wait_for(is_gone) => return Err(Miss::NotHere(None)),
                 };
                 match opened {
-                    Ok((head, items)) => Ok(body_of(&head, key, error)?.map(|_| items)),
+                    Ok((head, items)) => body_of(&head, key, error).map(|_| Ok(items)),
                     // Any stream can end with its holder, so a handler has to bear being started again.
                     Err(error) if may_repeat(&error, true) => Err(Miss::Gone(error)),
-                    Err(error) => Ok(Err(error)),
+                    Err(error) => Err(Miss::Failed(error)),
                 }
             };
             self.0.follow_key(deadline, attempt).await

@@ -158,3 +158,20 @@ async fn a_timer_that_clears_its_time_and_then_hangs_is_not_cancelled_in_silence
     wait(300 * SECOND).await;
     assert_eq!(warnings.find(&["cancelled", "k/7"]).len(), 1, "{:?}", warnings.all());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_first_attempt_may_have_run_says_so_when_the_second_is_refused() {
+    let mut cluster = Cluster::new(seed(1));
+    let [healthy, broken] = [World::default(), World::default()];
+    broken.facts().fails_loads = true;
+    serve_transfers(&healthy.start(&mut cluster, "a").await);
+    cluster.converged().await;
+    let client = cluster.start("caller").await.unwrap().shard_client(placement()).unwrap();
+    let call = tokio::spawn(client.call("k", Transfer(20)).timeout(60 * SECOND).into_future());
+    wait(5 * SECOND).await;
+    serve_transfers(&broken.start(&mut cluster, "b").await);
+    cluster.crash("a").await;
+    let error = call.await.unwrap().unwrap_err();
+    assert!(broken.facts().loads == 1 && error.may_have_run(), "{error}");
+    assert!(error.to_string().contains("the store is down"), "{error}");
+}
