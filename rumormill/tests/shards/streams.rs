@@ -292,3 +292,29 @@ async fn one_holder_serves_ten_thousand_watchers_of_one_key() {
     cluster.leave("a").await;
     assert!(watchers.join_all().await.iter().all(|numbers| *numbers == [1]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_streams_of_a_silent_holder_end_with_moved_before_it_is_reported_failed() {
+    for number in 1..=quick_or_full(3, 10) {
+        let transports = rumormill::testing::Transports::Both;
+        let mut cluster = Cluster::new(seed(number)).with_transports(transports);
+        let wan = |node: rumormill::NodeBuilder| node.preset(rumormill::Preset::Wan);
+        for name in ["a", "b"] {
+            World::default().hold(&cluster.start_with(name, wan).await.unwrap(), placement());
+        }
+        let watcher = cluster.start_with("watcher", wan).await.unwrap();
+        let client = watcher.shard_client(placement()).unwrap();
+        wait(30 * SECOND + Duration::from_millis(777 * number)).await;
+        let mut ends = JoinSet::new();
+        for key in keys().take(20) {
+            let mut items = client.call_stream(key, Watch(0)).await.unwrap();
+            ends.spawn(
+                async move { timeout(300 * SECOND, items.next()).await.ok()??.err()?.kind() },
+            );
+        }
+        cluster.power_off("b").await;
+        let mut kinds = Vec::from_iter(ends.join_all().await.into_iter().flatten());
+        kinds.dedup();
+        assert_eq!(kinds, [ErrorKind::Moved], "case {number}");
+    }
+}

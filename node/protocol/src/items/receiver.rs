@@ -190,12 +190,14 @@ impl<T, E> Items<T, E> {
                 Err(failure) => Some(Err(failure)),
             },
             Ok(None) => None,
-            // The holder has ended before this reader has made room for the reason, or it has crashed.
-            Err(ErrorKind::PeerGone | ErrorKind::PeerRestarted | ErrorKind::Reset)
-                if self.routing == Routing::ByKey =>
-            {
-                Some(Err(ErrorKind::Moved.into()))
-            }
+            // The holder has ended before this reader has made room for the reason, or it has crashed. Its
+            // stream can time out before it is reported failed.
+            Err(
+                ErrorKind::PeerGone
+                | ErrorKind::PeerRestarted
+                | ErrorKind::Reset
+                | ErrorKind::Timeout,
+            ) if self.routing == Routing::ByKey => Some(Err(ErrorKind::Moved.into())),
             Err(kind) => Some(Err(kind.into())),
         };
         let error = last.map(|last| match last {
