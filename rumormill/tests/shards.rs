@@ -215,6 +215,19 @@ async fn wrong_placements_and_missing_holders_are_explained() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn shards_that_could_not_be_announced_can_be_started_again() {
+    let node = Cluster::new(seed(1)).start("a").await.unwrap();
+    let mut names = (0..).map(|number| number.to_string());
+    for value in ["x".repeat(255), String::new()] {
+        names.find(|name| node.state().set_tag(name, &value).is_err());
+    }
+    let refused = node.shards::<u8>(placement(), async |_key| Ok(0));
+    assert!(matches!(refused, Err(ShardsError::Announce(_))), "{refused:?}");
+    node.state().update(|edit| _ = edit.remove_tag("0")).unwrap();
+    assert_eq!(hold(&node, placement()).call("k", Push(0)).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn keys_move_at_a_join_a_drain_and_a_leave_without_a_warning() {
     let warnings = Warnings::capture();
     let (mut cluster, holders, client) = filled(&["a"]).await;

@@ -76,8 +76,9 @@ impl Clock {
         self.moment_at(Instant::now())
     }
 
-    /// Like [`moment`](Self::moment), if the monotonic clock was read just now.
-    pub(crate) fn moment_at(&self, now: Instant) -> Moment {
+    /// Like `moment`, if the monotonic clock was read just now.
+    #[doc(hidden)]
+    pub fn moment_at(&self, now: Instant) -> Moment {
         let expected = self.epoch + now.saturating_duration_since(self.anchored);
         let unix = match self.time_of_day {
             // While they agree, it makes no difference whether time is virtual.

@@ -82,7 +82,11 @@ impl<T: Value> Shards<T> {
             state: state.clone(),
             protocols: protocols.clone(),
             owners: client.owners().clone(),
-            table: Mutex::new(Table::new(own, partitions)),
+            table: Mutex::new(Table::new(
+                own,
+                partitions,
+                endpoint.clock().moment_at(Instant::now()),
+            )),
             load: Box::new(move |key| boxed(load.clone()(key))),
             loads: Semaphore::new(store::MAX_LOADS),
             begin_save: store::begin_save,
@@ -102,13 +106,19 @@ impl<T: Value> Shards<T> {
             stopped: Latch::new(),
         });
         // The newer version first, so that no sender finds only the older one.
-        let offers = [Version::V3, Version::V2].map(|it| receiver::protocol(&holder, it));
+        let versions = [Version::V3, Version::V2];
+        let offers = versions.map(|it| receiver::protocol(&holder, it));
         for protocol in [search::protocol(&holder)].into_iter().chain(offers) {
             let state = state.clone();
             let protocol = protocol.reserved().allow(move |node| state.view().get(node).is_some());
             protocols.serve(protocol).map_err(|error| ShardsError::of_serve(&error, &name))?;
         }
-        state.set_tag(&tag(&name), &partitions.to_string())?;
+        if let Err(error) = state.set_tag(&tag(&name), &partitions.to_string()) {
+            // The program may try again.
+            protocols.stop_serving(&search::protocol_name(&name));
+            versions.iter().for_each(|it| _ = protocols.stop_serving(&it.protocol_name(&name)));
+            return Err(error.into());
+        }
         holder.clone().spawn(endpoint.pausable(boxed(stay_awake(holder.clone()))));
         let task = boxed(run(StopOnDrop(holder.clone())));
         Ok((Self { holder: holder.clone(), client }, holder, task))
@@ -190,7 +200,9 @@ async fn run<T: Value>(stopper: StopOnDrop<T>) {
 async fn stay_awake<T>(holder: Arc<Holder<T>>) {
     loop {
         let now = Instant::now();
-        holder.table_at(now).awake_at = now;
+        // Read first, so that a suspension in between is not overlooked.
+        let moment = holder.clock.moment_at(now);
+        holder.table_at(now).awake_at = moment;
         sleep_until(now + AWAKE_INTERVAL).await;
     }
 }

@@ -224,11 +224,13 @@ impl<T> Visit<T> {
                 return None;
             };
             let now = Instant::now();
+            let had_value = lease.as_ref().is_some_and(|it| it.cell.lock().state.has_value());
             let (has_store, lease) = match lease.map(|mut lease| (lease.enter(now), lease)) {
                 Some((Found::Value { has_store, .. }, lease)) => (has_store, lease),
                 Some((Found::Inherited, lease)) => (true, lease),
-                Some((Found::Nothing, _)) => continue,
-                Some((Found::Moved, _)) | None => {
+                Some((Found::Nothing, _)) if !had_value => continue,
+                // A value that has just been dropped was outdated.
+                Some((Found::Nothing | Found::Moved, _)) | None => {
                     self.has_missed = true;
                     continue;
                 }
@@ -240,7 +242,8 @@ impl<T> Visit<T> {
     }
 
     /// Whether [`next`](Self::next) has returned each key that this member held when the visit began. That is not so
-    /// before its end, if partitions were moving, or if the node has closed its shards.
+    /// before its end, if partitions were moving, if keys had to be loaded again, or if the node has closed its
+    /// shards.
     pub fn is_complete(&self) -> bool {
         !self.has_missed && self.partitions.len() + self.keys.len() + self.busy.len() == 0
     }

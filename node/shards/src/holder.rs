@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_endpoint::{Clock, Endpoint};
+use rumormill_endpoint::{Clock, Endpoint, session::Moment};
 use rumormill_primitives::{
     LogLimiter,
     sync::{Mutex, MutexGuard, RwLock},
@@ -94,7 +94,7 @@ pub(crate) struct Table<T> {
     /// What the calls in the queues of all keys count for.
     pub(crate) queued_bytes: usize,
     /// When the tasks of the node were last known to run.
-    pub(crate) awake_at: Instant,
+    pub(crate) awake_at: Moment,
     pub(crate) last_offer: u64,
     /// The offer of each member that is here, and waits for the end of its stream.
     pub(crate) arriving: BTreeMap<NodeId, (Version, Bytes)>,
@@ -156,8 +156,11 @@ impl<T> Holder<T> {
     /// Locks the table for a decision that relies on the tokens. After a pause, a call may be the first task to run,
     /// so it cannot wait for another one to notice that.
     pub(crate) fn table_at(&self, now: Instant) -> MutexGuard<'_, Table<T>> {
+        let now = self.clock.moment_at(now);
         let mut table = self.table.lock();
-        if now > table.awake_at + MAX_PAUSE {
+        let Moment { monotonic, unix } = table.awake_at;
+        // The monotonic clock stands still while the machine is suspended.
+        if now.monotonic > monotonic + MAX_PAUSE || now.unix > unix + MAX_PAUSE {
             table.awake_at = now;
             self.doubt(&mut table, "it was paused");
         }
@@ -213,7 +216,7 @@ impl<T: Send + 'static> Holder<T> {
 }
 
 impl<T> Table<T> {
-    pub(crate) fn new(own: NodeId, partitions: u32) -> Self {
+    pub(crate) fn new(own: NodeId, partitions: u32, awake_at: Moment) -> Self {
         let empty = |_| Partition { keys: Keys::new(), history: History::default(), era: 0 };
         Self {
             tokens: Tokens::new(own, partitions),
@@ -221,7 +224,7 @@ impl<T> Table<T> {
             save: None,
             timers: None,
             queued_bytes: 0,
-            awake_at: Instant::now(),
+            awake_at,
             last_offer: 0,
             arriving: BTreeMap::new(),
             stuck: BTreeSet::new(),

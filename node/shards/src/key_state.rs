@@ -153,10 +153,7 @@ impl<T, R> KeyState<T, R> {
 
     /// Whether the value has acknowledged changes that still need a save.
     pub(crate) fn is_inherited(&self) -> bool {
-        matches!(
-            self.phase,
-            Phase::Idle(_, Changes::Acked) | Phase::Lent(_, Changes::Acked) | Phase::Saving
-        )
+        matches!(self.phase, Phase::Idle(_, Changes::Acked) | Phase::Lent(_, Changes::Acked))
     }
 
     /// Whether the store may have a newer value.
@@ -332,7 +329,7 @@ impl<T, R> KeyState<T, R> {
             if time == attempts.time { time.map(|at| at.max(attempts.retry_at)) } else { time }
         } else {
             // The time is believed only once the key is loaded again.
-            *is_set &= has_store;
+            *is_set = has_store && (*is_set || time.is_some());
             is_set.then_some(attempts.retry_at)
         };
         *phase = at.map_or(TimerPhase::Idle, TimerPhase::Waiting);
@@ -409,3 +406,6 @@ const IS_LENT: &str = "invariant: a value stays lent until its user releases it"
 /// The waits before a timer is tried again for the same time.
 const MIN_BACK_OFF: Duration = Duration::from_millis(100);
 const MAX_BACK_OFF: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests;

@@ -249,7 +249,7 @@ fn digest(view: &View) -> u128 {
     hasher.finalize().as_bytes().as_slice().get_u128()
 }
 
-fn protocol_name(placement: &str) -> String {
+pub(crate) fn protocol_name(placement: &str) -> String {
     format!("rumormill/tokens/1/{placement}")
 }
 

@@ -1,6 +1,8 @@
 //! Holders that return with outdated copies, and senders whose receiver fails.
 
-use rumormill::{Admission, Preset};
+use std::sync::atomic::AtomicI64;
+
+use rumormill::{Admission, Preset, endpoint::Clock};
 
 use super::*;
 use crate::shards::store::Store;
@@ -190,6 +192,36 @@ async fn a_node_that_has_founded_a_second_cluster_replaces_no_value_of_the_large
             assert_eq!(at_bob.call(&key, Ask::Read).await, Ok(vec![1]), "{key} {writes}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_whose_machine_has_slept_serves_no_old_value() {
+    static STEP: AtomicI64 = AtomicI64::new(0);
+    let clock = Clock::monotonic().with_step(&STEP);
+    let store = Store::default();
+    let node =
+        Cluster::new(seed(1)).start_with("a", |node| node.simulated(1, clock)).await.unwrap();
+    let rows = store.hold(&node, placement());
+    rows.call("k", Push(1)).await.unwrap();
+    let other = Cluster::new(seed(2)).start("other").await.unwrap();
+    store.hold(&other, placement()).call("k", Push(2)).await.unwrap();
+    // The monotonic clock stands still during a sleep.
+    STEP.store(10, Relaxed);
+    assert_eq!(rows.call("k", Ask::Read).await, Ok(vec![1, 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_visit_that_skips_outdated_keys_is_not_complete() {
+    let mut cluster = Cluster::new(seed(1));
+    let rows = Store::default().hold(&cluster.start("a").await.unwrap(), placement());
+    rows.call("k", Push(1)).await.unwrap();
+    cluster.pause("a");
+    wait(10 * SECOND).await;
+    cluster.resume("a");
+    wait(10 * SECOND).await;
+    assert_eq!(rows.stats().keys, 1);
+    let mut visit = rows.visit();
+    assert!(visit.next().await.is_none() && !visit.is_complete());
 }
 
 #[tokio::test(start_paused = true)]
