@@ -44,6 +44,10 @@ pub struct Stats {
     pub losses: u64,
     /// The keys of which it has received a second copy.
     pub duplicates: u64,
+    /// How long each load has taken, whether or not it has succeeded.
+    pub load_times: Histogram,
+    /// The same for saves.
+    pub save_times: Histogram,
     /// The saves that have succeeded.
     pub saves: u64,
     /// The saves that have failed, panicked or timed out.
@@ -54,6 +58,8 @@ pub struct Stats {
     pub timers: usize,
     /// How often the handler of a timer has begun.
     pub fired_timers: u64,
+    /// How long after its time each timer has first begun.
+    pub timer_delays: Histogram,
     /// The handlers that were cancelled while they had their key, and all cancelled timers.
     pub cancelled_handlers: u64,
     /// Only if the placement is that of a singleton.

@@ -59,7 +59,9 @@ pub(crate) enum SaveEnd<T> {
 /// Why the handler of a timer begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Attempt {
-    First,
+    First {
+        delay: Duration,
+    },
     /// It has run for the same time before.
     Repeated,
 }
@@ -367,13 +369,13 @@ impl<T, R> KeyState<T, R> {
             self.timer.attempts = Attempts::default();
             self.timer.phase = TimerPhase::Idle;
         }
-        time.filter(|time| self.is_timer_due(*time, now))?;
+        let due = time.filter(|time| self.is_timer_due(*time, now))?;
         self.timer.phase = TimerPhase::Running;
         if self.timer.attempts.time == time {
             return Some(Attempt::Repeated);
         }
         self.timer.attempts = Attempts { time, ..Attempts::default() };
-        Some(Attempt::First)
+        Some(Attempt::First { delay: Duration::from_nanos(now - due) })
     }
 
     /// Ends a turn. If it was the timer's, its back-off begins now, however long the attempt has taken.

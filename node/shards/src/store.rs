@@ -61,16 +61,22 @@ pub(crate) async fn prepare<T: Value>(
         }
         let holder = lease.holder.clone();
         let _permit = holder.loads.try_acquire().map_err(|_| "too many keys are loading")?;
+        let began = Instant::now();
         let loading = (holder.load)(lease.cell.key.to_string());
-        let value = tokio::select! {
+        let loaded = tokio::select! {
             biased;
             // This task has the turn, so it gets no second one. The wait ends when the partition is gone.
             _ = lease.cell.turn.acquire() => return Ok(None),
             () = holder.closed.wait() => return Ok(None),
-            loaded = timeout(STORE_TIMEOUT.max(time_left), loading) => loaded.map_err(|_| TIMED_OUT)??,
+            loaded = timeout(STORE_TIMEOUT.max(time_left), loading) => loaded,
         };
+        let has_store = {
+            let mut table = holder.table.lock();
+            table.stats.load_times.record(began.elapsed());
+            table.save.is_some()
+        };
+        let value = loaded.map_err(|_| TIMED_OUT)??;
         // A store decides between two copies by itself.
-        let has_store = holder.table.lock().save.is_some();
         let encoded = if has_store { None } else { encode(&value, Vec::new()).ok() };
         let origin = encoded.as_deref().map(Origin::new);
         let mut inner = lease.cell.lock();
@@ -255,6 +261,7 @@ async fn attempt<T>(
     key: &str,
     value: Option<&mut T>,
 ) -> Saved {
+    let began = Instant::now();
     let mut saving = save(key.into(), value);
     let saving = poll_fn(|cx| {
         without_panic(|| saving.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
@@ -262,6 +269,7 @@ async fn attempt<T>(
     let saved = timeout(STORE_TIMEOUT, saving).await.unwrap_or_else(|_| Err(TIMED_OUT.into()));
     let saved = saved.map_err(|error| with_causes(&*error));
     let mut table = holder.table.lock();
+    table.stats.save_times.record(began.elapsed());
     table.stats.saves += u64::from(saved.is_ok());
     table.stats.failed_saves += u64::from(saved.is_err());
     drop(table);

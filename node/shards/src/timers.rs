@@ -254,6 +254,9 @@ async fn fire<T: Value>(
         let now = holder.clock.unix_nanos();
         let attempt = table.update_timer(&lease, |state, time| state.fire(time, now))?;
         table.stats.fired_timers += 1;
+        if let Attempt::First { delay } = attempt {
+            table.stats.timer_delays.record(delay);
+        }
         let timers = table.timers.as_ref().expect(IS_SET);
         (attempt, timers.handler.clone(), timers.storing.clone())
     };

@@ -477,4 +477,23 @@ async fn shards_raise_alerts_for_a_crash_and_for_failing_saves_but_not_for_a_lea
     fleet.recording.assert_alerts(&expected);
 }
 
+#[cfg(feature = "typed")]
+#[tokio::test(start_paused = true)]
+async fn a_singleton_raises_an_alert_only_if_it_keeps_failing() {
+    let mut fleet = Fleet::of(&["a"]).await;
+    fleet.pass(60).await;
+    let recovers_at = Instant::now() + 60 * SECOND;
+    let recover = async move |stop: rumormill::shards::Stop| {
+        (Instant::now() >= recovers_at).ok_or("the database is down")?;
+        stop.await;
+        Ok(())
+    };
+    fleet.node("a").singleton("recovers", recover).unwrap();
+    fleet.pass(900).await;
+    fleet.recording.assert_alerts(&[]);
+    fleet.node("a").singleton("broken", async |_| Err("the password is wrong".into())).unwrap();
+    fleet.pass(720).await;
+    fleet.recording.assert_alerts(&[("RumormillSingletonFailing", "a")]);
+}
+
 const SECOND: Duration = Duration::from_secs(1);

@@ -3,6 +3,32 @@
 use rumormill::{Preset, protocol::Metadata};
 
 use super::*;
+use crate::shards::rooms::{Arm, World};
+
+#[tokio::test(start_paused = true)]
+async fn metrics_have_the_times_of_loads_saves_and_timers_and_the_cancelled_handlers() {
+    let mut cluster = Cluster::new(seed(1));
+    let world = World::with_store(true);
+    let rooms = world.start(&mut cluster, "a").await;
+    cluster.converged().await;
+    world.facts().save_time = 2 * SECOND;
+    // The timer waits for the save of its own time.
+    rooms.call("k", Arm(500)).await.unwrap();
+    wait(5 * SECOND).await;
+    rooms.call("k", Ask::Wait(5)).timeout(SECOND).await.unwrap_err();
+    wait(SECOND).await;
+    let page = cluster.node("a").prometheus();
+    for (name, value) in [
+        ("load_seconds_count", "1"),
+        ("save_seconds_count", "2"),
+        ("save_seconds_sum", "4"),
+        ("timer_delay_seconds_sum", "1.5"),
+        ("handlers_cancelled_total", "1"),
+    ] {
+        let line = format!("rumormill_shard_{name}{{placement=\"lists\"}} {value}");
+        assert!(page.contains(&line), "{line} is not in {page}");
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn the_caller_counts_each_call_once_with_its_true_result() {

@@ -160,6 +160,17 @@ groups:
           summary: "{{ $labels.instance }} cannot save keys of the shards {{ $labels.placement }}."
           description: "Calls that change those keys fail. Its log has the error of the store."
 
+      # A singleton restarts on the same node, after at most 30 s. The window also covers a task that runs for
+      # some minutes before it fails, and one failure alone does not last long enough.
+      - alert: RumormillSingletonFailing
+        expr: increase(rumormill_singleton_failures_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The singleton {{ $labels.singleton }} keeps failing on {{ $labels.instance }}."
+          description: "It does not move to another member by itself. The log of that node has its error. If the fault is on that node, drain it."
+
   - name: rumormill-broker
     rules:
       - alert: RumormillBrokerRefusesConns

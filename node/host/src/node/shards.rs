@@ -163,6 +163,10 @@ pub(super) const SHARDS: &[Family<Vec<(String, Stats)>>] = families! { |all|
     Counter "rumormill_shard_losses_total" ["placement"] => each(all, |stats| stats.losses);
     /// Keys of which this node has received a second copy, as after a split.
     Counter "rumormill_shard_duplicates_total" ["placement"] => each(all, |stats| stats.duplicates);
+    /// How long the loads of keys have taken, including those that have failed.
+    Histogram "rumormill_shard_load_seconds" ["placement"] => each(all, |stats| &stats.load_times);
+    /// How long the saves of keys have taken, including those that have failed.
+    Histogram "rumormill_shard_save_seconds" ["placement"] => each(all, |stats| &stats.save_times);
     /// Saves of keys that have succeeded (ok), and those that have failed or timed out (failed).
     Counter "rumormill_shard_saves_total" ["placement", "result"] =>
         each(all, |stats| [("ok", stats.saves), ("failed", stats.failed_saves)]);
@@ -172,6 +176,10 @@ pub(super) const SHARDS: &[Family<Vec<(String, Stats)>>] = families! { |all|
     Gauge "rumormill_shard_timers" ["placement"] => each(all, |stats| stats.timers);
     /// Handlers of timers that this node has started.
     Counter "rumormill_shard_timers_fired_total" ["placement"] => each(all, |stats| stats.fired_timers);
+    /// How long after their times the timers of keys have begun, without repeated attempts.
+    Histogram "rumormill_shard_timer_delay_seconds" ["placement"] => each(all, |stats| &stats.timer_delays);
+    /// Handlers that were cancelled while they had their key, and cancelled timers.
+    Counter "rumormill_shard_handlers_cancelled_total" ["placement"] => each(all, |stats| stats.cancelled_handlers);
 };
 
 pub(super) const SINGLETONS: &[Family<Vec<(String, SingletonStats)>>] = families! { |all|
