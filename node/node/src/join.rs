@@ -151,7 +151,7 @@ impl JoinLoop {
             // A newcomer may join this node before the first round, which still has to look for the cluster.
             let is_done =
                 !has_any || (self.status.has_had_round() && !self.gossip.read_members(is_alone));
-            // A node that only remembers members does not wait for them.
+            // A node that only remembers members counts as joined, although its search waits for them.
             if !has_seeds {
                 self.set_joined();
             }
