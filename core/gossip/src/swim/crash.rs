@@ -322,8 +322,11 @@ impl<S: Signer + ?Sized> Swim<S> {
             return None;
         }
         let mut due = alert.refused_at?;
-        // No firewall answers as another node. And with a wait, a crash loop would always leave a dead member listed.
-        if !self.conns.is_replaced(node) {
+        // With a wait, a crash loop would always leave a dead member listed. But that another node answers at the
+        // address is not enough, since a running member may have moved.
+        let has_ended =
+            self.conns.is_replaced(node) && (alert.is_closed || self.has_successor(node));
+        if !has_ended {
             due = due.max(alert.since + self.time_to_refute(alert.is_closed));
         }
         Some(due.max(alert.postponed.unwrap_or(due)).max(self.crashes.deferred.held_until()))

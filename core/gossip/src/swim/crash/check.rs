@@ -16,7 +16,10 @@ use crate::{
     encoding::FEATURES,
     members::member::Member,
     output::Via,
-    signed::{record::Version, signer::Signer},
+    signed::{
+        record::{Record, Version},
+        signer::Signer,
+    },
     swim::Swim,
     time::Time,
 };
@@ -99,14 +102,21 @@ impl<S: Signer + ?Sized> Swim<S> {
 
     /// Has the members checked again whose address a new member may have taken over since their alert.
     pub(in crate::swim) fn check_predecessors(&mut self, node: NodeId) {
-        let addresses = |node| self.table.get(node).into_iter().flat_map(|it| &it.record.addresses);
+        let Some(new) = self.table.get(node) else { return };
         for (suspect, alert) in &self.crashes.alerts {
-            let mut own = addresses(*suspect).filter(|it| !it.starts_with(&FEATURES));
-            if own.any(|address| addresses(node).any(|other| other == address)) {
+            if self.table.get(*suspect).is_some_and(|old| share_address(&old.record, &new.record)) {
                 debug!(%suspect, %node, "a new member has the address of a suspect; checking it");
                 self.crashes.wanted.insert(*suspect, alert.version);
             }
         }
+    }
+
+    /// Whether a later process has the name and an address of a member, as after a restart with a new key.
+    pub(super) fn has_successor(&self, node: NodeId) -> bool {
+        let Some(old) = self.table.get(node).map(|member| &member.record) else { return false };
+        self.table.iter().map(|member| &member.record).chain([&self.own]).any(|new| {
+            new.version.epoch > old.version.epoch && new.name == old.name && share_address(old, new)
+        })
     }
 
     /// Handles the result of a check, which began when the member had this version.
@@ -263,4 +273,9 @@ impl Deferred {
     pub(super) fn take(&mut self, node: NodeId) -> Option<(Version, Evidence)> {
         self.refusals.remove(&node)
     }
+}
+
+fn share_address(one: &Record, other: &Record) -> bool {
+    let mut addresses = one.addresses.iter().filter(|entry| !entry.starts_with(&FEATURES));
+    addresses.any(|address| other.addresses.contains(address))
 }

@@ -4,7 +4,7 @@ use rumormill_endpoint::{Evidence, Features, Identify};
 
 use super::*;
 use crate::{
-    pack_features,
+    Conns, pack, pack_features,
     signed::record::{RecordHeader, RecordState},
     swim::crash::check::{Check, Finding},
 };
@@ -63,6 +63,33 @@ fn only_two_own_refusals_with_a_witness_shorten_a_suspicion() {
         assert_eq!(next_check(&mut local).map(|check| check.is_last), last.map(|_| true));
         last.into_iter().for_each(|finding| end_check(&mut local, finding));
         assert_eq!(local.standing(5), status);
+    }
+}
+
+#[test]
+fn a_member_whose_address_leads_elsewhere_may_refute_unless_it_has_a_successor() {
+    struct Replaced;
+    impl Conns for Replaced {
+        fn is_replaced(&self, _peer: NodeId) -> bool {
+            true
+        }
+    }
+    let record = |byte, epoch, name: &str| {
+        let mut profile = Profile { name: name.into(), ..profile() };
+        profile.addresses.extend(pack(&"tcp://10.0.0.5:1".parse().unwrap()));
+        encode_record(&Record::sign(header(epoch, 2), profile, &signer(byte)))
+    };
+    for (epoch, name, has_ended) in [(3, "same", true), (3, "other", false), (1, "same", false)] {
+        let mut local = local();
+        local.swim.conns = std::sync::Arc::new(Replaced);
+        local.learn(1, &[record(5, 2, "same"), record(9, epoch, name)]);
+        let refusal = Finding::Refuses(Evidence::Refused);
+        let version = Version { epoch: 2, n: 2 };
+        local.swim.on_checked(node(5), version, refusal, local.now, &mut local.rng);
+        local.pass(Duration::ZERO);
+        assert_eq!(local.standing(5), MemberStatus::Suspected);
+        let is_last = next_check(&mut local).is_some_and(|check| check.is_last);
+        assert_eq!(is_last, has_ended, "{epoch}, {name}");
     }
 }
 
