@@ -19,7 +19,7 @@ pub(crate) use self::{
     evidence::Evidence,
     lost::LostAddresses,
     machine::MachineAddresses,
-    own::OwnAddressReader,
+    own::{OwnAddressReader, ip_of},
     profile::{Bound, MachineIps, OwnProfile, packed_addresses},
     relayed::warn_while_relayed,
     undiallable::warn_of_undiallable,

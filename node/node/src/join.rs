@@ -105,7 +105,7 @@ impl JoinLoop {
             own_addrs: Some(own_addrs.clone()),
         };
         let advertised = own_addrs.advertised.clone();
-        let discovery = Discovery::start(screen, gossip, advertised, settings, sources);
+        let discovery = Discovery::start(screen, gossip, &status, advertised, settings, sources);
         let layers = (endpoint, gossip, protocols);
         Self {
             search: ClusterSearch::start(layers, status.clone(), discovery.clone(), settings),

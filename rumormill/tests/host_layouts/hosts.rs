@@ -90,7 +90,7 @@ impl Hosts {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &format!("h{host}"), env!("CARGO_BIN_EXE_rumormill")]);
         command.args(args.split_whitespace()).current_dir(&self.folder);
-        if !args.starts_with("init") {
+        if !args.starts_with("init") && !args.contains("--admin") {
             command.args(["--admin", &format!("{host}.sock")]);
         }
         command

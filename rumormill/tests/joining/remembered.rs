@@ -35,9 +35,9 @@ impl Scene {
     }
 
     /// Returns after how many seconds a restarted Alice founds a cluster.
-    async fn seconds_to_found(&self) -> u64 {
+    async fn seconds_to_found(&self, seeds: &[&str]) -> u64 {
         let began = Instant::now();
-        let alice = self.start_alice(&[]).await;
+        let alice = self.start_alice(seeds).await;
         timeout(300 * SECOND, alice.synced()).await.unwrap();
         assert_eq!(alice.state().view().len(), 1);
         let seconds = began.elapsed().as_secs();
@@ -76,7 +76,7 @@ async fn members_that_refuse_the_dial_are_not_waited_for() {
     for node in nodes {
         node.crash().await;
     }
-    assert_eq!(scene.seconds_to_found().await, 4);
+    assert_eq!(scene.seconds_to_found(&[]).await, 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,8 +87,9 @@ async fn one_silent_member_is_waited_for_two_minutes_and_then_reported() {
     }
     scene.cluster.partition(&["carol"]);
     let warnings = Warnings::capture();
-    assert_eq!(scene.seconds_to_found().await, 120);
+    assert_eq!(scene.seconds_to_found(&[]).await, 120);
     assert_eq!(warnings.find(&["founds the cluster alone", "members=1"]).len(), 1);
+    assert_eq!(scene.seconds_to_found(&[]).await, 4, "the next start does not wait again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,8 +99,8 @@ async fn members_that_have_just_left_are_not_waited_for_at_any_later_start() {
         node.leave().await;
     }
     scene.cluster.partition(&["alice"]);
-    for _ in 0..2 {
-        assert_eq!(scene.seconds_to_found().await, 4);
+    for seeds in [&[][..], &["alice"]] {
+        assert_eq!(scene.seconds_to_found(seeds).await, 4);
     }
 }
 
@@ -115,5 +116,5 @@ async fn a_member_that_has_returned_is_waited_for_however_often_it_has_left() {
     }
     alice.leave().await;
     scene.cluster.partition(&["alice"]);
-    assert_eq!(scene.seconds_to_found().await, 120);
+    assert_eq!(scene.seconds_to_found(&[]).await, 120);
 }

@@ -151,6 +151,20 @@ impl Endpoint {
         let Some(peer) = self.inner.peer(node) else { return false };
         self.inner.find_closed_ports(&peer, timeout).await
     }
+
+    /// The same for one address, whose ordinary dials only time out. Returns the refusal. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn refusal_of_port(&self, addr: &Addr, timeout: Duration) -> Option<Error> {
+        let transport = self.inner.transport(addr).ok()?;
+        if transport.caps().delivery != Delivery::Stream {
+            return None;
+        }
+        let target =
+            Target { from: Some(self.inner.listener_towards(addr)?), ..Target::new(addr.clone()) };
+        let transport = self.inner.transport_to(None, addr).ok()?;
+        let dialled = timeout_at(Instant::now() + timeout, transport.dial(&target, None)).await;
+        dialled.ok()?.err().filter(TransportError::is_no_listener).map(Error::from)
+    }
 }
 
 impl EndpointInner {

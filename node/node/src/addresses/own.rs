@@ -114,7 +114,8 @@ impl OwnAddresses {
     }
 }
 
-fn ip_of(addr: &Addr) -> Option<IpAddr> {
+/// Returns the IP address of an address that has one.
+pub(crate) fn ip_of(addr: &Addr) -> Option<IpAddr> {
     match HostPort::parse(addr) {
         Ok(HostPort::Socket(socket)) => Some(socket.ip()),
         _ => None,

@@ -42,7 +42,15 @@ impl JoinLoop {
         let tries_tcp = self.status.was_unanswered(&addr);
         async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
-            let joined = match endpoint.connect_first(&addr, &has_winner).await? {
+            let mut connected = endpoint.connect_first(&addr, &has_winner).await?;
+            // Over QUIC, a closed port looks like silence, for which a first node would wait for minutes.
+            if matches!(connected, Err(Error::Timeout { .. }))
+                && search.is_waiting_as_first()
+                && let Some(refusal) = endpoint.refusal_of_port(&addr, PROBE_TIMEOUT).await
+            {
+                connected = Err(refusal);
+            }
+            let joined = match connected {
                 // It would send no members, and its successor may be listening long before the join times out.
                 Ok(node) if endpoint.named_sender(node).is_ok_and(|peer| peer.has_left()) => {
                     Err(Reason::Leaving)
@@ -86,8 +94,8 @@ async fn accepts_tcp(screen: &Screen, addr: &Addr) -> bool {
         drop(conn.reader.recv(&mut Vec::new()).await);
         Some(())
     };
-    timeout(TCP_TIMEOUT, probe).await == Ok(Some(()))
+    timeout(PROBE_TIMEOUT, probe).await == Ok(Some(()))
 }
 
-/// How long the TCP connection may delay a join.
-const TCP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a further dial that explains a failure may delay a join.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use tokio::{sync::watch, task::JoinSet};
 use tracing::warn;
 
 use super::{
-    remembered,
+    JoinStatus, remembered,
     screen::Screen,
     source_task::{Answer, Origin, SourceHandle, SourceStatus},
 };
@@ -43,6 +43,7 @@ impl Discovery {
     pub(super) fn start(
         screen: Screen,
         gossip: &Arc<Gossip>,
+        status: &Arc<JoinStatus>,
         advertised: watch::Receiver<Vec<Addr>>,
         settings: &Settings,
         of_program: Vec<(Box<str>, AnySource)>,
@@ -53,7 +54,8 @@ impl Discovery {
         let run = |(name, source)| discovery.run(name, Origin::Program, source);
         let mut sources: Vec<_> = of_program.into_iter().map(run).collect();
         if let Some(dir) = &settings.node.state_dir {
-            let (source, writer) = remembered::open(dir, gossip.clone(), discovery.screen.clone());
+            let (source, writer) =
+                remembered::open(dir, gossip.clone(), status.clone(), discovery.screen.clone());
             let mut running = discovery.run(REMEMBERED.into(), Origin::Remembered, source);
             running.tasks.spawn(boxed(writer));
             sources.push(running);

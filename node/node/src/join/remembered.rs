@@ -4,7 +4,8 @@
 //! A member that has gone stays for a while. Otherwise the last nodes of a cluster that shuts down would
 //! remember only each other. One that an operator has had forgotten or removed goes at once.
 //!
-//! A comment behind its addresses marks a member that has left in order. It is still dialled, but not waited for.
+//! A comment behind its addresses marks a member that has left in order, or that the node has given up on after a
+//! restart. It is still dialled, but not waited for.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +34,8 @@ use tokio::{
 
 use super::{Discovery, JoinStatus, screen::Screen};
 use crate::{
-    addresses::OwnAddressReader,
+    addresses::{OwnAddressReader, ip_of},
+    member_lookup::find,
     tickets::{StateDir, replace_file},
 };
 
@@ -41,11 +43,12 @@ use crate::{
 pub(super) fn open(
     dir: &Path,
     gossip: Arc<Gossip>,
+    status: Arc<JoinStatus>,
     screen: Arc<Screen>,
 ) -> (AnySource, impl Future<Output = ()> + use<>) {
     let store =
         Arc::new(Store { path: dir.join(FILE), state: OnceCell::new(), shrunk: Notify::new() });
-    (AnySource::new(Remembered(store.clone())), store.keep_current(gossip, screen))
+    (AnySource::new(Remembered(store.clone())), store.keep_current(gossip, status, screen))
 }
 
 /// Reads the members that are remembered in `dir`. The source reports a file that is damaged.
@@ -74,13 +77,16 @@ impl LastMembers {
         let resolved = discovery.answers().into_iter().find(|answer| answer.is_remembered);
         let resolved = resolved.unwrap_or_default().candidates;
         let is_gone = |node: NodeId, entry: &Entry| {
-            // Docker gives many hosts the same address, so this machine answers only for a member without another.
+            // Docker gives many hosts the same addresses, and this machine or its gateway would refuse a dial of those.
+            // So only the member's best IP address counts, and one of this machine only if it has no other.
             let is_local = entry.addrs.iter().all(|addr| own.is_on_this_machine(addr));
             let of_member = resolved.iter().filter(|candidate| candidate.node == Some(node));
-            let mut addrs = of_member.map(|candidate| &candidate.addr);
+            let addrs = of_member.map(|candidate| &candidate.addr);
+            let mut addrs =
+                addrs.filter(|addr| is_local || !own.is_on_this_machine(addr)).peekable();
+            let best = addrs.peek().copied().and_then(ip_of);
             addrs.any(|addr| {
-                (is_local || !own.is_on_this_machine(addr))
-                    && (own.contains(addr) || status.has_answered(addr))
+                ip_of(addr) == best && (own.contains(addr) || status.has_answered(addr))
             })
         };
         self.0.0.iter().filter(|(node, entry)| !entry.has_left && !is_gone(**node, entry)).count()
@@ -149,7 +155,12 @@ impl Store {
 
     /// Writes the file when the members have changed it: at once at first, after a removal and when it matters for
     /// the wait of the next start, and otherwise once a minute at most.
-    async fn keep_current(self: Arc<Self>, gossip: Arc<Gossip>, screen: Arc<Screen>) {
+    async fn keep_current(
+        self: Arc<Self>,
+        gossip: Arc<Gossip>,
+        status: Arc<JoinStatus>,
+        screen: Arc<Screen>,
+    ) {
         let mut events = gossip.events();
         let mut urgent_events = gossip.events();
         let mut removals = gossip.removals().subscribe();
@@ -161,7 +172,8 @@ impl Store {
             let mut pause = MIN_PAUSE + PAUSE_PER_MEMBER.saturating_mul(live.len() as u32);
             let live = live.into_iter().map(|member| (member.node, member.addresses)).collect();
             state.lock().members.update(live, |addr| screen.may_allow(addr), Instant::now());
-            gossip.read_members(|all| state.lock().members.note_leaves(all));
+            let has_cluster = status.has_cluster.initialized();
+            gossip.read_members(|all| state.lock().members.note_leaves(all, has_cluster));
             let text = state.lock().members.text();
             if text != written {
                 let problem = self.write(text.clone()).await.err();
@@ -187,6 +199,7 @@ impl Store {
                     state.lock().members.0.remove(&node);
                     self.shrunk.notify_one();
                 }
+                _ = status.has_cluster.wait(), if !has_cluster => (),
                 true = next_urgent(&mut urgent_events, state) => (),
                 event = next_event => if matches!(event, Ok(Err(RecvError::Closed))) { return },
             }
@@ -265,12 +278,14 @@ impl Members {
         HEAD.to_owned() + &self.candidates().iter().map(line).collect::<String>()
     }
 
-    /// Takes over which members have left. After a restart, gossip no longer lists those of the last run.
-    fn note_leaves(&mut self, listed: &[MemberInfo]) {
-        for member in listed {
-            if let Some(entry) = self.0.get_mut(&member.node) {
-                entry.has_left = member.status() == MemberStatus::Left;
-            }
+    /// Takes over which members have left. After a restart, gossip no longer lists those of the last run. They count
+    /// as gone once the node has a cluster without them, or else each later start would wait for them again.
+    fn note_leaves(&mut self, listed: &[MemberInfo], has_cluster: bool) {
+        for (node, entry) in &mut self.0 {
+            entry.has_left = match find(listed, *node) {
+                Some(member) => member.status() == MemberStatus::Left,
+                None => entry.has_left || has_cluster,
+            };
         }
     }
 

@@ -18,10 +18,7 @@ use rumormill_primitives::sync::Mutex;
 use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort, NodeId};
-use tokio::{
-    sync::SetOnce,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 pub use self::wire::recode_search_message;
@@ -42,9 +39,6 @@ pub(crate) struct ClusterSearch {
     discovery: Arc<Discovery>,
     last_members: LastMembers,
     state: Mutex<State>,
-    /// Wakes its waiters in an order that a seed repeats, which a `watch` channel would not. It is set under the lock
-    /// of the state.
-    pub(crate) has_cluster: Arc<SetOnce<()>>,
 }
 
 struct State {
@@ -66,9 +60,11 @@ impl ClusterSearch {
         let rules = Rules::new(Member { epoch, node: endpoint.node() });
         let mut wait = Wait::new(can_be_found, settings.gossip.probe_timeout, Instant::now());
         let last_members = LastMembers::read(settings.node.state_dir.as_deref());
-        if settings.join.is_empty() && !discovery.is_configured() {
+        // If a name leads to this node, only the first round shows that.
+        let is_own = |addr| screen.own_addrs.as_ref().is_some_and(|own| own.read().contains(addr));
+        if !discovery.is_configured() && settings.join.iter().all(is_own) {
             wait.set_first(Instant::now());
-            if last_members.is_empty() {
+            if last_members.is_empty() && settings.join.is_empty() {
                 status.end_round();
             }
         }
@@ -79,7 +75,6 @@ impl ClusterSearch {
             discovery,
             last_members,
             state: Mutex::new(State { rules, wait }),
-            has_cluster: Arc::default(),
         });
         // Weak, so that neither keeps the node running.
         let weak = Arc::downgrade(&search);
@@ -93,17 +88,22 @@ impl ClusterSearch {
 
     /// Whether the node has found or founded its cluster.
     pub(crate) fn has_cluster(&self) -> bool {
-        self.has_cluster.initialized()
+        self.status.has_cluster.initialized()
     }
 
     /// Waits until the node has found or founded its cluster. Cancel-safe.
     pub(crate) async fn ended(&self) {
-        self.has_cluster.wait().await;
+        self.status.has_cluster.wait().await;
     }
 
     /// Returns how long to wait for the end of the search. That is enough for a node that founds its cluster.
     pub(crate) fn timeout(&self) -> Duration {
         self.state.lock().wait.usual_limit()
+    }
+
+    /// Whether the node has no seed but itself, and has no cluster yet.
+    pub(super) fn is_waiting_as_first(&self) -> bool {
+        !self.has_cluster() && self.state.lock().wait.is_first()
     }
 
     /// Says what the node is waiting for; `None` once it has its cluster.
@@ -181,13 +181,14 @@ impl ClusterSearch {
     }
 
     fn observe_network(&self) {
-        if !self.state.lock().wait.is_first() {
+        if !self.is_waiting_as_first() {
             return;
         }
         let screen = &self.discovery.screen;
-        // A cluster on one machine needs no network.
+        // A cluster on one machine needs no network. A member that is met without one shows that this is such a cluster.
         let own_addrs = screen.own_addrs.as_ref().filter(|_| !screen.policy.loopback);
-        let is_offline = own_addrs.is_some_and(OwnAddressReader::is_offline);
+        let is_offline = self.gossip.read_members(super::is_alone)
+            && own_addrs.is_some_and(OwnAddressReader::is_offline);
         self.state.lock().wait.set_offline(is_offline, Instant::now());
     }
 
@@ -221,7 +222,7 @@ impl ClusterSearch {
         } else {
             info!("no running cluster was found, so this node founds it");
         }
-        self.has_cluster.set(()).expect("invariant: the search ends once, under its lock");
+        self.status.has_cluster.set(()).expect("invariant: the search ends once, under its lock");
         let listing = self.listing();
         for asker in state.rules.members_to_notify() {
             self.send(asker, &listing);

@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::SystemTime,
 };
 
@@ -23,6 +26,8 @@ pub struct JoinStatus {
     is_cut_off: AtomicBool,
     is_revoked: AtomicBool,
     has_had_round: SetOnce<()>,
+    /// Only the search sets it, under the lock of its state.
+    pub(crate) has_cluster: Arc<SetOnce<()>>,
     attempts: Mutex<Attempts>,
 }
 
@@ -123,11 +128,14 @@ impl JoinStatus {
 
     /// Whether the last dial of `address` has shown that no member is out of reach there.
     pub(super) fn has_answered(&self, address: &Addr) -> bool {
+        let is_answer = |last: &Attempt| {
+            !last.has_failed() || last.outcome.as_ref().is_err_and(Reason::is_other_cluster)
+        };
         let attempts = self.attempts.lock();
         attempts
             .by_address
             .iter()
-            .any(|(dialled, last)| is_same(dialled, address) && !last.has_failed())
+            .any(|(dialled, last)| is_same(dialled, address) && is_answer(last))
     }
 
     /// Whether the node has joined, or has nothing to join.

@@ -185,8 +185,12 @@ impl Starting {
         );
         let search = join_loop.search.clone();
         let layers = (&endpoint, &*gossip, &protocols);
-        let state =
-            state::start::<E>(layers, search.has_cluster.clone(), settings, (options.state, seed))?;
+        let state = state::start::<E>(
+            layers,
+            search.status.has_cluster.clone(),
+            settings,
+            (options.state, seed),
+        )?;
         let layers = (&endpoint, &gossip, &protocols);
         let max_conns = settings.endpoint.max_conns;
         let (clients, serving_clients) =

@@ -37,7 +37,7 @@ impl fmt::Display for Obstacle {
             ),
             Self::Remembered { members } => write!(
                 f,
-                "it waits up to {REMEMBERED_WAIT:?} for the members that it remembers, and has not reached {members} of them"
+                "it waits up to {REMEMBERED_WAIT:?} for the members that it remembers, and has not reached {members} of them; if they are gone for good, delete the file `members` in its state directory, and restart it"
             ),
             Self::Silent(node) => write!(f, "the member {node} does not reply"),
         }
