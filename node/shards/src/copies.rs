@@ -9,9 +9,10 @@ use tracing::{debug, warn};
 use crate::{
     event::Event,
     history::Origin,
-    holder::{Holder, Merge, Table, without_panic},
+    holder::{Holder, Merge, Table, encode, without_panic},
     key::{Cell, Lease, State},
     key_state::User,
+    shards::Value,
     tokens::OfferId,
     wire::Offered,
 };
@@ -27,7 +28,7 @@ struct Conflict<T> {
 }
 
 /// Adds the partitions of an offer, and returns those that are taken.
-pub(crate) async fn take_over<T>(
+pub(crate) async fn take_over<T: Value>(
     holder: &Arc<Holder<T>>,
     from: NodeId,
     id: OfferId,
@@ -138,7 +139,7 @@ fn contest<T>(
 }
 
 /// Keeps one value of each key, once its handlers have ended. The program gets the other one.
-async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflict<T>>) {
+async fn resolve<T: Value>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflict<T>>) {
     let merge = holder.merge.read().clone();
     let has_store = holder.table.lock().save.is_some();
     // The store has the latest value, and this member's copies are outdated already.
@@ -168,7 +169,7 @@ async fn resolve<T>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflic
 }
 
 /// Decides between the copies of a key that no store has, in the key's turn. Returns the one that is dropped.
-fn keep_one<T>(conflict: Conflict<T>, merge: Option<&Merge<T>>) -> Option<T> {
+fn keep_one<T: Value>(conflict: Conflict<T>, merge: Option<&Merge<T>>) -> Option<T> {
     let Conflict { lease, offered, origin, is_offer_newer, .. } = conflict;
     let Lease { holder, partition, cell, .. } = &lease;
     let (is_removed, may_be_removed) = {
@@ -178,6 +179,8 @@ fn keep_one<T>(conflict: Conflict<T>, merge: Option<&Merge<T>>) -> Option<T> {
     };
     let own_origin = cell.lock().state.origin();
     let own = cell.lock().state.lend(User::Merge).map(|(value, _)| value);
+    let own_origin = own_origin.zip(own.as_ref()).map(|(origin, value)| checked(origin, value));
+    let origin = origin.zip(offered.as_ref()).map(|(origin, value)| checked(origin, value));
     // A copy that was loaded after a removal stands for that removal, although it is unchanged.
     let does_offer_win = match own_origin.zip(origin).filter(|_| !may_be_removed) {
         Some((own, offered)) if own.is_ahead_of(offered) => false,
@@ -195,4 +198,10 @@ fn keep_one<T>(conflict: Conflict<T>, merge: Option<&Merge<T>>) -> Option<T> {
     };
     cell.lock().state.on_reconciled(kept, origin);
     loser
+}
+
+/// Corrects the origin of a value that has changed without a mutable borrow, as one with a `Mutex` can.
+fn checked<T: Value>(origin: Origin, value: &T) -> Origin {
+    let is_as_loaded = || encode(value, Vec::new()).is_ok_and(|it| Origin::new(&it) == origin);
+    Origin { is_changed: origin.is_changed || !is_as_loaded(), ..origin }
 }

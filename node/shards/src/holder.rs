@@ -73,6 +73,8 @@ pub(crate) struct Holder<T> {
     pub(crate) asking: tokio::sync::Mutex<()>,
     /// Limits the memory of all senders. Each has a permit while it reads frozen values.
     pub(crate) batches: Semaphore,
+    /// Each running handler of a timer has a permit, so that a leave can wait for all of them.
+    pub(crate) timer_handlers: Semaphore,
     /// Set when a leave has no more time for the handlers that have their keys.
     pub(crate) handlers_cancelled: Latch,
     /// Set a little later, when it has none for saves.

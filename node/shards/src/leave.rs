@@ -18,6 +18,7 @@ use crate::{
     driver::follow_owners,
     holder::{Holder, Table, tag},
     shards::Value,
+    timers::MAX_TIMER_HANDLERS,
     waits::{LATE_TIMEOUT, doubling, retry_at},
 };
 
@@ -81,8 +82,17 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
     Ok(())
 }
 
-/// Hands over the partitions whose rejected values were set aside. The hooks have ended.
+/// Does what is left once the hooks have ended.
 pub(crate) async fn finish<T: Value>(holder: &Arc<Holder<T>>, deadline: Instant) {
+    hand_over_rest(holder, deadline).await;
+    // A timer that has removed its key holds no partition back, and would not fire again anywhere.
+    drop(timeout_at(deadline, holder.timer_handlers.acquire_many(MAX_TIMER_HANDLERS)).await);
+    let running = MAX_TIMER_HANDLERS as usize - holder.timer_handlers.available_permits();
+    holder.table.lock().leftovers.cancelled_work += running;
+}
+
+/// Hands over the partitions whose rejected values were set aside.
+async fn hand_over_rest<T: Value>(holder: &Arc<Holder<T>>, deadline: Instant) {
     // A value may have changed since its last offer, so further ones can be rejected.
     while !take(&mut holder.table.lock().leftovers.rejected).is_empty() {
         debug!(placement = &*holder.name, "hands partitions over without their rejected values");
@@ -97,7 +107,13 @@ pub(crate) async fn finish<T: Value>(holder: &Arc<Holder<T>>, deadline: Instant)
         if has_takers {
             set_aside(holder);
         } else {
-            holder.table.lock().leftovers.rejected.clear();
+            let mut table = holder.table.lock();
+            table.leftovers.rejected.clear();
+            warn!(
+                placement = &*holder.name,
+                keys = table.lost_keys(),
+                "no member has taken the keys that had waited for the hooks; another call of `Shards::remaining` returns them"
+            );
         }
         if holder.table.lock().tokens.count() == 0 {
             return withdraw(holder, deadline, has_takers).await;
@@ -146,6 +162,10 @@ async fn run_out_of_time<T>(holder: &Holder<T>, deadline: Instant) {
     // A hook that waits for the remaining keys needs time to write them.
     sleep_until(last_start - time / 4).await;
     drop(timeout_at(last_start, holder.awaited.wait()).await);
+    let end = Instant::now() + 4 * step;
+    // The last two steps let the partitions move. Without a taker, the work gets that time.
+    let successor = holder.state.wait_for(|view| has_takers(holder, view));
+    drop(timeout_at(end - 2 * step, successor).await);
     debug!(placement = &*holder.name, "the leave is running out of time, and cancels slow work");
     let began = Instant::now();
     // Fast handlers get one step to end, and the saves of the cancelled ones another.
@@ -155,7 +175,8 @@ async fn run_out_of_time<T>(holder: &Holder<T>, deadline: Instant) {
     holder.handlers_cancelled.set();
     sleep_until(began + 2 * step).await;
     holder.saves_cancelled.set();
-    sleep_until(began + 4 * step).await;
+    // The cancelled saves have to end before their keys are counted.
+    sleep_until(end.max(Instant::now() + HOOK_MARGIN / 2)).await;
 }
 
 /// Sets the rejected values aside. Without a member that could take the other keys, the program gets those, too.

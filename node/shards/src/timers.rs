@@ -265,12 +265,14 @@ async fn fire<T: Value>(
     }
     let (entry, saved) = Entry::new(lease, has_store, User::Timer, None, Instant::now());
     store_permit.take_if(|_| !has_store);
+    let running = holder.timer_handlers.try_acquire();
     let mut handling = Box::pin(Handling::new(&holder, entry, Grace::None, &*handler).finish());
     if timeout(QUICK_HANDLER, &mut handling).await.is_err() {
         // A slow handler must not hold up the timers of other keys.
         store_permit = None;
         drop(timeout(HANDLER_TIMEOUT, handling).await);
     }
+    drop(running);
     let saved = saved?;
     // The save has begun. Without a permit, it waits for one beside that, and so keeps further timers from starting.
     let counted = async {
@@ -287,6 +289,8 @@ async fn fire<T: Value>(
 const IS_SET: &str = "invariant: the timers are never unset";
 /// The timers of idle keys that load, run or save at a time. Further ones wait.
 const MAX_RUNNING: usize = 4096;
+/// The running handlers that a leave can wait for. Further ones run, and are not waited for.
+pub(crate) const MAX_TIMER_HANDLERS: u32 = 1 << 24;
 /// No timer starts while so many use the store, so that they do not crowd the calls out of it.
 const MAX_STORING: usize = 64;
 /// For so long, a handler counts as using the store, since its save is about to follow.

@@ -65,6 +65,46 @@ async fn slow_timers_are_cancelled_and_each_timer_ends_at_the_next_holder() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_timers_that_have_removed_their_keys_or_counts_them() {
+    for (seconds, ended) in [(10, 40), (50, 0)] {
+        let mut cluster = Cluster::new(seed(1));
+        let world = World::default();
+        let node = cluster.start_with("last", lan).await.unwrap();
+        let rooms = world.hold_without_timer(&node, placement());
+        let count = Arc::new(AtomicUsize::new(0));
+        let counter = count.clone();
+        let expire = async move |room: Entry<Room>| {
+            room.remove();
+            wait(seconds * SECOND).await;
+            counter.fetch_add(1, Relaxed);
+        };
+        rooms.timer(|room| room.due, expire).unwrap();
+        for key in slow_keys() {
+            rooms.call(key, Arm(500)).await.unwrap();
+        }
+        wait(SECOND).await;
+        let report = node.leave().await;
+        assert_eq!((count.load(Relaxed), report.drain.cancelled_work), (ended, 40 - ended));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_holder_gives_its_handlers_the_time_in_which_no_key_could_move() {
+    let mut cluster = Cluster::new(seed(1));
+    let rooms = start_slow(&mut cluster, &World::default(), "last").await;
+    let written = keep_remaining(cluster.node("last"), &rooms);
+    rooms.call("key", Push(1)).await.unwrap();
+    let call = rooms.call("key", Ask::Wait(14)).timeout(60 * SECOND).into_future();
+    let leave = async {
+        wait(SECOND / 2).await;
+        cluster.node("last").leave().await
+    };
+    let (reply, report) = tokio::join!(call, leave);
+    assert!(reply.is_ok(), "{reply:?}");
+    assert_eq!((written.lock().len(), report.drain.cancelled_work), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_saves_are_cancelled_and_no_timer_is_lost_with_them() {
     let mut cluster = Cluster::new(seed(1));
     let world = World::with_store(true);

@@ -131,6 +131,37 @@ async fn a_copy_that_was_only_read_replaces_no_changed_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_through_a_shared_reference_is_no_read() {
+    type Cell = std::sync::Mutex<u64>;
+    let (cluster, holders) = three(|node, placement| {
+        let cells = node.shards(placement, async |_key| Ok(Cell::default())).unwrap();
+        let set = async |cell: &mut Cell, Push(number)| {
+            *cell.get_mut().unwrap() = number;
+            Ok(0)
+        };
+        cells.serve(set).unwrap();
+        let add = async |cell: Entry<Cell>, _: Ask| {
+            let mut number = cell.lock().unwrap();
+            *number += 1;
+            Ok(vec![*number])
+        };
+        cells.serve_entry(add).unwrap();
+        cells
+    })
+    .await;
+    for key in keys() {
+        holders[0].call(key, Push(100)).await.unwrap();
+    }
+    let key = keys_of(&holders[2]).await.remove(0);
+    Absence::Paused.begin(&cluster);
+    wait(15 * SECOND).await;
+    assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![1]));
+    Absence::Paused.end(&cluster);
+    wait(15 * SECOND).await;
+    assert_eq!(holders[0].call(&key, Ask::Read).await, Ok(vec![2]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn keys_move_to_and_from_a_holder_that_serves_only_the_offers_of_0_14() {
     let (mut cluster, _, client) = filled(&["a"]).await;
     let old = start(&mut cluster, "old").await;
