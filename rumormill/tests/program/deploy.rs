@@ -266,8 +266,8 @@ fn alerts_use_series_that_a_node_has() {
         for (name, labels) in selectors {
             let of_name = series.iter().filter(|line| line.split(['{', ' ']).next() == Some(name));
             let of_name: Vec<_> = of_name.collect();
-            // This node has no ticket, no certificate, no source and no shards, and so no sample of them.
-            let is_optional = ["_ticket_", "_certificate_", "_source_", "_shard_"]
+            // This node has no ticket, certificate, source, shards or singleton, and so no sample of them.
+            let is_optional = ["_ticket_", "_certificate_", "_source_", "_shard_", "_singleton_"]
                 .iter()
                 .any(|it| name.contains(it));
             let is_declared = is_optional && page.contains(&format!("# TYPE {name} "));
