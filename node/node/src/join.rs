@@ -172,7 +172,7 @@ impl JoinLoop {
             match outcome {
                 JoinOutcome::Joined => self.set_joined(),
                 // That does not show that members admit it.
-                JoinOutcome::OnlyOwnAddrs => self.search.on_joined(),
+                JoinOutcome::OnlyOwnAddrs => self.set_ready(),
                 // It was a member before.
                 JoinOutcome::Refused if self.status.has_joined() => {
                     self.status.set_cut_off(true);
@@ -203,7 +203,13 @@ impl JoinLoop {
 
     fn set_joined(&self) {
         self.status.set_cut_off(false);
+        self.set_ready();
+    }
+
+    fn set_ready(&self) {
+        // First, so that a node that has joined a running cluster has that when it is ready.
         self.search.on_joined();
+        self.status.set_has_joined();
     }
 
     /// Notes what came of an attempt to join at a single address.

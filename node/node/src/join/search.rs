@@ -121,15 +121,13 @@ impl ClusterSearch {
         Some(obstacle.unwrap_or_else(|| state.wait.end(Signs::default()).1).to_string())
     }
 
-    /// Notes that the node has joined a member, or has none to join.
+    /// Ends the search if that is possible for a node that has joined a member, or has none to join.
     pub(super) fn on_joined(&self) {
         let mut state = self.state.lock();
-        // First, so that a node that has joined a running cluster has that when it is ready.
         if !self.has_cluster() {
             state.rules.set_members(self.live_members(), Instant::now());
             self.try_to_end(&state);
         }
-        self.status.set_has_joined();
     }
 
     /// Notes that the node has tried each address, and whether it has no seed but itself.
