@@ -81,7 +81,7 @@ fn a_member_whose_address_leads_elsewhere_may_refute_unless_it_has_a_successor()
     };
     for (epoch, name, has_ended) in [(3, "same", true), (3, "other", false), (1, "same", false)] {
         let mut local = local();
-        local.swim.conns = std::sync::Arc::new(Replaced);
+        local.swim.conns = Arc::new(Replaced);
         local.learn(1, &[record(5, 2, "same"), record(9, epoch, name)]);
         let refusal = Finding::Refuses(Evidence::Refused);
         let version = Version { epoch: 2, n: 2 };
@@ -186,7 +186,7 @@ fn another_node_at_an_address_counts_unless_members_have_long_shared_it() {
     let mut local = local();
     for byte in [5, 6] {
         let mut profile = profile();
-        profile.addresses.extend(crate::pack(&"tcp://10.0.0.1:1".parse().unwrap()));
+        profile.addresses.extend(pack(&"tcp://10.0.0.1:1".parse().unwrap()));
         local.learn(1, &[encode_record(&Record::sign(header(1, 2), profile, &signer(byte)))]);
     }
     for (later, identify) in [(0, Identify::AfterEnd), (5, Identify::Never)] {
