@@ -170,7 +170,7 @@ impl Driver {
         rng: &mut impl Rng,
     ) {
         match event {
-            CrashEvent::Lost(node) => self.swim.request_check(node),
+            CrashEvent::Lost(node) => self.swim.on_lost(node),
             CrashEvent::Checked { node, version, finding } => {
                 checks.running.remove(&node);
                 self.swim.as_dyn().on_checked(node, version, finding, now(&self.clock), rng);

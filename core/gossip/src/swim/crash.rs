@@ -96,6 +96,16 @@ impl<S: Signer + ?Sized> Swim<S> {
         self.ring_from(self.node()).take(WATCHED).collect()
     }
 
+    /// Handles the report of the endpoint that the process of a member may have ended.
+    pub(crate) fn on_lost(&mut self, node: NodeId) {
+        // A member that has only moved needs a moment to advertise its new address, and a check would accuse it.
+        if self.conns.is_replaced(node) && !self.has_successor(node) {
+            debug!(%node, "another node has the address of a member; leaving that to the probes");
+        } else {
+            self.request_check(node);
+        }
+    }
+
     /// Has a member checked whose process may have ended.
     pub(crate) fn request_check(&mut self, node: NodeId) {
         if let Some(record) = self.checkable(node).filter(|_| !self.refuses_dials(node)) {

@@ -83,6 +83,8 @@ fn a_member_whose_address_leads_elsewhere_may_refute_unless_it_has_a_successor()
         let mut local = local();
         local.swim.conns = Arc::new(Replaced);
         local.learn(1, &[record(5, 2, "same"), record(9, epoch, name)]);
+        local.swim.on_lost(node(5));
+        assert_eq!(next_check(&mut local).is_some(), has_ended, "{epoch}, {name}");
         let refusal = Finding::Refuses(Evidence::Refused);
         let version = Version { epoch: 2, n: 2 };
         local.swim.on_checked(node(5), version, refusal, local.now, &mut local.rng);
