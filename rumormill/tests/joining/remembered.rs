@@ -41,6 +41,8 @@ impl Scene {
         timeout(300 * SECOND, alice.synced()).await.unwrap();
         assert_eq!(alice.state().view().len(), 1);
         let seconds = began.elapsed().as_secs();
+        // She has given up on all members, and writes that on another thread.
+        until(|| self.lines_with("# left") == self.lines_with("://")).await;
         alice.leave().await;
         seconds
     }
