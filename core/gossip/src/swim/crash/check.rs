@@ -109,6 +109,12 @@ impl<S: Signer + ?Sized> Swim<S> {
                 self.crashes.wanted.insert(*suspect, alert.version);
             }
         }
+        // The endpoint may have reported these before their successor was known.
+        let records = self.table.iter().map(|member| &member.record);
+        let is_replaced =
+            |old: &&Record| share_address(old, &new.record) && self.conns.is_replaced(old.node);
+        let replaced: Vec<_> = records.filter(is_replaced).map(|old| old.node).collect();
+        replaced.into_iter().for_each(|old| self.on_lost(old));
     }
 
     /// Whether a later process has the name and an address of a member, as after a restart with a new key.
