@@ -20,8 +20,8 @@ use crate::{
     key::{Cell, Found, Lease},
     key_state::User,
     queue::usable,
+    saves::{self, Saved},
     shards::Value,
-    store::{self, Saved},
     timers::fire_first,
     tokens::Access,
     wire::{CallHead, Status},
@@ -118,7 +118,7 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
             }
             found => found,
         };
-        let prepared = Box::pin(store::prepare(lease, found, caller.time_left())).await;
+        let prepared = Box::pin(saves::prepare(lease, found, caller.time_left())).await;
         lease = prepared
             .map_err(|error| Status::LoadFailed.with_body(with_causes(&*error).as_bytes()))?
             .ok_or_else(not_here)?;

@@ -25,9 +25,8 @@ use crate::{
     event::{Event, Stats},
     hand_over::{self, MAX_BATCHES},
     holder::{Holder, Table, tag},
-    leave, receiver, search,
+    leave, receiver, saves, search,
     shards::{Load, Shards, Value},
-    store,
     timers::MAX_TIMER_HANDLERS,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
@@ -89,8 +88,8 @@ impl<T: Value> Shards<T> {
                 endpoint.clock().moment_at(Instant::now()),
             )),
             load: Box::new(move |key| boxed(load.clone()(key))),
-            loads: Semaphore::new(store::MAX_LOADS),
-            begin_save: store::begin_save,
+            loads: Semaphore::new(saves::MAX_LOADS),
+            begin_save: saves::begin_save,
             merge: RwLock::default(),
             on_event: RwLock::default(),
             evict_after: watch::Sender::new(None),
@@ -185,8 +184,8 @@ async fn run<T: Value>(stopper: StopOnDrop<T>) {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(report_losses(holder.clone())));
     tasks.spawn(boxed(absences::follow(holder.clone())));
-    tasks.spawn(boxed(store::evict_idle(holder.clone())));
-    tasks.spawn(boxed(store::save_inherited(holder.clone())));
+    tasks.spawn(boxed(saves::evict_idle(holder.clone())));
+    tasks.spawn(boxed(saves::save_inherited(holder.clone())));
     tokio::select! {
         biased;
         () = holder.closed.wait() => (),

@@ -19,7 +19,7 @@ use crate::{
     holder::Holder,
     key::{Cell, Found, Lease},
     key_state::{Loan, User},
-    store::{Round, Saved},
+    saves::{Round, Saved},
     tokens::Access,
     waits::Latch,
 };

@@ -14,7 +14,7 @@ use crate::{
     holder::{Holder, Table},
     key_state::KeyState,
     queue::{Queue, Queued},
-    store::Round,
+    saves::Round,
     tokens::Access,
     waits::Latch,
 };

@@ -35,6 +35,7 @@ mod entry;
 mod error;
 mod event;
 mod singleton;
+mod store;
 
 mod absences;
 mod calls;
@@ -47,8 +48,8 @@ mod key;
 mod leave;
 mod leftovers;
 mod receiver;
+mod saves;
 mod search;
-mod store;
 mod streams;
 mod timers;
 mod waits;
@@ -69,5 +70,6 @@ pub use shards::{Handler, Load, Save, Shards, Value};
 #[doc(hidden)]
 pub use singleton::SingletonStats;
 pub use singleton::Stop;
+pub use store::{Change, DueKey, DuePage, SaveOutcome, Store, StoreError};
 #[doc(hidden)]
 pub use wire::recode;

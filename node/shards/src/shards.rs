@@ -20,7 +20,7 @@ use crate::{
     holder::{BoxError, Holder},
     leftovers,
     queue::MAX_CALLS,
-    store,
+    saves,
     streams::{self, MAX_STREAMS},
     timers::{self, Timers},
 };
@@ -259,7 +259,7 @@ impl<T: Value> Shards<T> {
         F: AsyncFnOnce(String, Option<&mut T>) -> Result<(), BoxError>,
         F: for<'a> Save<'a, T> + Clone + Send + Sync + 'static,
     {
-        self.holder.table.lock().save = Some(store::erase(save));
+        self.holder.table.lock().save = Some(saves::erase(save));
         self.holder.inherits.notify_one();
     }
 

@@ -26,8 +26,8 @@ use crate::{
     holder::{BoxError, Holder, Table, without_panic},
     key::{Cell, Found, Lease, State},
     key_state::{Attempt, User},
+    saves,
     shards::Value,
-    store,
     tokens::Access,
 };
 
@@ -247,7 +247,7 @@ async fn fire<T: Value>(
         };
         holder.table.lock().update_timer(&lease, |state, _| state.load_for_timer());
         let report = |error: &BoxError| warn_of_repetition(&with_causes(&**error));
-        lease = store::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
+        lease = saves::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
     };
     let (attempt, handler, storing) = {
         let mut table = holder.table.lock();
