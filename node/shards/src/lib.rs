@@ -28,6 +28,8 @@
 //! member creates a new token only after all members have confirmed that none exists. A holder that
 //! may have been reported failed checks with all members in the same way before it serves again.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod shards;
 
 mod client;
