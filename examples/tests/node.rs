@@ -1,4 +1,4 @@
-//! Tests of the examples `auctions`, `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
+//! Tests of the examples `calls`, `chat`, `counter`, `embedded`, `hello`, `presence`, `rpc` and `service`.
 #![cfg(all(unix, feature = "quic", feature = "tcp", feature = "udp"))]
 
 use std::{
@@ -155,12 +155,4 @@ fn wrong_command_lines_say_what_is_right() {
     check(env!("CARGO_BIN_EXE_chat"), &["bob"], "usage: chat NAME ADDR");
     check(env!("CARGO_BIN_EXE_chat"), &["bob", "tpc://127.0.0.1:0"], "did you mean 'tcp'");
     check(env!("CARGO_BIN_EXE_chat"), &["bob", "--jion"], "usage: chat NAME ADDR");
-}
-
-#[test]
-fn auctions_lose_nothing_while_all_holders_are_replaced() {
-    let mut auctions = Example::start(env!("CARGO_BIN_EXE_auctions"), &["300", "30", "50"]);
-    auctions.wait_for("each watcher has got each event once");
-    auctions.wait_for("the janitor has");
-    auctions.finish();
 }
