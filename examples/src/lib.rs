@@ -45,6 +45,11 @@ struct StatePage;
 #[doc = include_str!("../../docs/guide/shards.md")]
 struct ShardsPage;
 
+/// Compiles the code in docs/guide/own-store.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/own-store.md")]
+struct OwnStorePage;
+
 /// Compiles the code in docs/guide/timers-and-streams.md.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/timers-and-streams.md")]

@@ -24,7 +24,11 @@
 //! [`check_transport`] runs a cluster over a real transport instead, to test a plug-in.
 
 mod convergence;
+#[cfg(feature = "typed")]
+mod memory_store;
 mod partitions;
+#[cfg(feature = "typed")]
+mod store_check;
 mod transport_check;
 mod transports;
 
@@ -44,6 +48,11 @@ pub use rumormill_transport_mem::{Event, EventKind, Link, Network};
 use tokio::time::{Instant, sleep_until};
 
 use self::{convergence::Convergence, partitions::Partitions};
+#[cfg(feature = "typed")]
+pub use self::{
+    memory_store::{MemoryStore, StoreFault},
+    store_check::{StoreDefect, check_store},
+};
 pub use self::{
     transport_check::{TransportCheckError, check_transport},
     transports::Transports,

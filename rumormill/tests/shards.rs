@@ -2,9 +2,11 @@
 #![cfg(all(feature = "testing", feature = "typed"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod checks;
 mod crash_loops;
 mod handlers;
 mod histories;
+mod janitor;
 mod leaves;
 mod operators;
 mod programs;
@@ -14,6 +16,7 @@ mod rooms;
 mod saving;
 mod singletons;
 mod store;
+mod store_check;
 mod stored_histories;
 mod streams;
 mod timers;
@@ -30,8 +33,11 @@ use std::{
 use rumormill::{
     Call, CallError, Never, Node, Placement, Readiness, Shards,
     protocol::ErrorKind,
-    shards::{Entry, Event, ShardClient, ShardsError, Value},
-    testing::Cluster,
+    shards::{
+        self, Change, DueKey, DuePage, Entry, Event, SaveOutcome, ShardClient, ShardsError,
+        Store as _, StoreError, Value,
+    },
+    testing::{Cluster, MemoryStore, StoreFault},
 };
 use rumormill_primitives::sync::Mutex;
 use rumormill_testkit::{Warnings, quick_or_full};

@@ -1,6 +1,11 @@
 //! The path of a call or a stream to the value of its key.
 
-use std::{future::pending, mem::replace, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    mem::{replace, take},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rumormill_primitives::task::boxed;
@@ -14,13 +19,15 @@ use tokio::{
 use tracing::debug;
 
 use crate::{
+    checks,
     entry::Entry,
     handling::{Grace, Handling},
     holder::Holder,
     key::{Cell, Found, Lease},
     key_state::User,
+    loads,
     queue::usable,
-    saves::{self, Saved},
+    saves::Saved,
     shards::Value,
     timers::fire_first,
     tokens::Access,
@@ -33,14 +40,25 @@ pub(crate) struct Request<'a> {
     pub(crate) codec: LimitedCodec,
     pub(crate) caller: Caller,
     pub(crate) bytes: &'a [u8],
-    /// Whether the handler sends what it reads at once, so that it must not see a change that may be rolled back.
-    pub(crate) needs_saved_value: bool,
+    pub(crate) usage: Usage,
+}
+
+/// What the handler of a request does with the value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    /// It may only read.
+    Read,
+    /// It sends what it reads at once, so it must not see a change that may be rolled back.
+    Stream,
+    /// Its save shows whether the value was outdated, so it needs no check.
+    Write,
 }
 
 /// Runs a handler if this member holds the key. Otherwise tells the caller where to try next.
 pub(crate) async fn handle<T, C, F, R>(
     holder: Arc<Holder<T>>,
     handler: F,
+    usage: Usage,
     caller: Caller,
     call: Bytes,
 ) -> Result<Bytes, Bytes>
@@ -51,7 +69,7 @@ where
     R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
 {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
-    let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: false };
+    let request = Request { name: C::NAME, codec, caller, bytes: &call, usage };
     let (entry, saved, request) = match acquire(&holder, request).await {
         Ok(acquired) => acquired,
         Err(refusal) => return Ok(refusal),
@@ -76,7 +94,7 @@ where
 /// reply that refuses the request.
 pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
     holder: &Arc<Holder<T>>,
-    Request { name, codec, caller, bytes, needs_saved_value }: Request<'_>,
+    Request { name, codec, caller, bytes, usage }: Request<'_>,
 ) -> Result<(Entry<T>, Option<oneshot::Receiver<Saved>>, C), Bytes> {
     let Some((head, request)) = CallHead::decode(bytes) else {
         return Err(Status::InvalidRequest.with_body(b"it has no key"));
@@ -98,6 +116,7 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
         Box::pin(wait_in_queue(&mut lease, name, bytes.len(), caller)).await?;
     }
     let mut has_passed = false;
+    let mut may_check = usage != Usage::Write;
     loop {
         let now = Instant::now();
         let found = match lease.enter(now) {
@@ -106,9 +125,12 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
                 lease = Box::pin(wait_for_timer(lease, caller)).await?.ok_or_else(not_here)?;
                 continue;
             }
-            Found::Value { has_store, .. } if !(needs_saved_value && lease.has_round()) => {
-                let (entry, saved) =
-                    Entry::new(lease, has_store, User::Handler(name), Some(caller), now);
+            Found::Value { needs_check: true, .. } if take(&mut may_check) => {
+                Box::pin(checks::before_read(&lease, caller.time_left())).await;
+                continue;
+            }
+            Found::Value { .. } if !(usage == Usage::Stream && lease.has_round()) => {
+                let (entry, saved) = Entry::new(lease, User::Handler(name), Some(caller), now);
                 return Ok((entry, saved, request));
             }
             // The save is queued already. A save for each such request would leave none for the writers to share.
@@ -118,7 +140,7 @@ pub(crate) async fn acquire<T: Value, C: DeserializeOwned>(
             }
             found => found,
         };
-        let prepared = Box::pin(saves::prepare(lease, found, caller.time_left())).await;
+        let prepared = Box::pin(loads::prepare(lease, found, caller.time_left())).await;
         lease = prepared
             .map_err(|error| Status::LoadFailed.with_body(with_causes(&*error).as_bytes()))?
             .ok_or_else(not_here)?;

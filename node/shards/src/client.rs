@@ -85,8 +85,8 @@ impl ShardClient {
     ///
     /// The call follows a key that has moved, and waits while it moves, within its deadline. That is safe for any
     /// request, since no handler has run. A call whose holder has failed meanwhile is repeated only if its type is
-    /// idempotent. If `load` fails, the call fails with [`Unavailable`](ErrorKind::Unavailable), and if `save`
-    /// does, with [`NotSaved`](ErrorKind::NotSaved).
+    /// idempotent. If the key cannot be loaded, the call fails with [`Unavailable`](ErrorKind::Unavailable), and if it
+    /// cannot be saved, with [`NotSaved`](ErrorKind::NotSaved).
     pub fn call<C: Call>(&self, key: impl AsRef<str>, request: C) -> ShardCall<C> {
         let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
         self.prepare(C::NAME, key.as_ref(), &request, codec, C::COMPRESSION)

@@ -80,9 +80,9 @@ pub(crate) async fn take_over<T: Value>(
 fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
     let partition = &mut table.partitions[offered.partition as usize];
     debug_assert!(partition.keys.is_empty());
-    let is_saved = offered.notes.is_saved;
+    let has_values = !offered.keys.is_empty();
     for (key, value, origin) in offered.keys {
-        let cell = Cell::new(key, State::arrived(value, origin, is_saved, partition.era));
+        let cell = Cell::new(key, State::arrived(value, origin, partition.era));
         partition.keys.insert(cell.key.clone(), cell);
     }
     let is_doubted = offered.notes.is_doubted;
@@ -92,7 +92,7 @@ fn add<T>(holder: &Holder<T>, table: &mut Table<T>, offered: Offered<'_, T>) {
     if is_doubted {
         holder.doubts.notify_one();
     }
-    if !is_saved && table.save.is_some() {
+    if has_values && table.has_store {
         holder.inherits.notify_one();
     }
 }
@@ -127,7 +127,7 @@ fn contest<T>(
     );
     for (key, (offered, origin)) in keys {
         if offered.as_ref().is_some_and(|value| table.has_timer(value)) {
-            table.load_for_timer(number, &key);
+            table.load_for_timer(number, &key, 0);
         }
         let lease = Lease::entered(holder, table, number, &key);
         // Without a majority, a copy that has stayed in use is not outdated.
@@ -141,7 +141,7 @@ fn contest<T>(
 /// Keeps one value of each key, once its handlers have ended. The program gets the other one.
 async fn resolve<T: Value>(holder: &Holder<T>, from: NodeId, mut conflicts: Vec<Conflict<T>>) {
     let merge = holder.merge.read().clone();
-    let has_store = holder.table.lock().save.is_some();
+    let has_store = holder.has_store();
     // The store has the latest value, and this member's copies are outdated already.
     conflicts.retain(|conflict| !(has_store && conflict.is_saved));
     conflicts.sort_by_key(|conflict| !conflict.lease.has_turn);

@@ -19,14 +19,15 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
-    absences,
+    absences, checks,
     client::{ShardClient, selector},
     error::ShardsError,
     event::{Event, Stats},
     hand_over::{self, MAX_BATCHES},
     holder::{Holder, Table, tag},
-    leave, receiver, saves, search,
-    shards::{Load, Shards, Value},
+    janitor, leave, loads, receiver, saves, search,
+    shards::{Shards, Value},
+    source::Source,
     timers::MAX_TIMER_HANDLERS,
     tokens::Subject,
     waits::{Latch, sleep_until_some},
@@ -64,7 +65,7 @@ impl<T: Value> Shards<T> {
         state: &ClusterState,
         protocols: &Protocols,
         placement: Placement,
-        load: impl Load<T>,
+        source: Source<T>,
     ) -> Result<Started<T>, ShardsError> {
         let own = endpoint.node();
         let name: Box<str> = placement.name().into();
@@ -85,13 +86,15 @@ impl<T: Value> Shards<T> {
             table: Mutex::new(Table::new(
                 own,
                 partitions,
+                source.store.is_some(),
                 endpoint.clock().moment_at(Instant::now()),
             )),
-            load: Box::new(move |key| boxed(load.clone()(key))),
-            loads: Semaphore::new(saves::MAX_LOADS),
+            source,
+            loads: Semaphore::new(loads::MAX_LOADS),
             begin_save: saves::begin_save,
             merge: RwLock::default(),
             on_event: RwLock::default(),
+            on_saved: RwLock::default(),
             evict_after: watch::Sender::new(None),
             changed: Notify::new(),
             lacks: Notify::new(),
@@ -109,7 +112,9 @@ impl<T: Value> Shards<T> {
         // The newer version first, so that no sender finds only the older one.
         let versions = [Version::V3, Version::V2];
         let offers = versions.map(|it| receiver::protocol(&holder, it));
-        for protocol in [search::protocol(&holder)].into_iter().chain(offers) {
+        for protocol in
+            [search::protocol(&holder), janitor::protocol(&holder)].into_iter().chain(offers)
+        {
             let state = state.clone();
             let protocol = protocol.reserved().allow(move |node| state.view().get(node).is_some());
             protocols.serve(protocol).map_err(|error| ShardsError::of_serve(&error, &name))?;
@@ -117,6 +122,7 @@ impl<T: Value> Shards<T> {
         if let Err(error) = state.set_tag(&tag(&name), &partitions.to_string()) {
             // The program may try again.
             protocols.stop_serving(&search::protocol_name(&name));
+            protocols.stop_serving(&janitor::protocol_name(&name));
             versions.iter().for_each(|it| _ = protocols.stop_serving(&it.protocol_name(&name)));
             return Err(error.into());
         }
@@ -184,8 +190,11 @@ async fn run<T: Value>(stopper: StopOnDrop<T>) {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(report_losses(holder.clone())));
     tasks.spawn(boxed(absences::follow(holder.clone())));
-    tasks.spawn(boxed(saves::evict_idle(holder.clone())));
-    tasks.spawn(boxed(saves::save_inherited(holder.clone())));
+    tasks.spawn(boxed(loads::evict_idle(holder.clone())));
+    if holder.has_store() {
+        tasks.spawn(boxed(saves::save_inherited(holder.clone())));
+        tasks.spawn(boxed(checks::check_watched(holder.clone())));
+    }
     tokio::select! {
         biased;
         () = holder.closed.wait() => (),
@@ -287,8 +296,7 @@ async fn report_losses<T: Value>(holder: Arc<Holder<T>>) {
         if holder.table.lock().stats.singleton.is_some() {
             continue;
         }
-        let has_store = holder.table.lock().save.is_some();
-        let outcome = if has_store { "" } else { "are lost and " };
+        let outcome = if holder.has_store() { "" } else { "are lost and " };
         warn!(
             placement = &*holder.name,
             member = %member.id(),

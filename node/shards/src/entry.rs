@@ -26,8 +26,8 @@ use crate::{
 
 /// The value of a key, to which it dereferences.
 ///
-/// Calls for the key wait until this is dropped, and so does a hand-over of its partition. The key is then
-/// [saved](crate::Shards::save) if this was borrowed mutably or removed.
+/// Calls for the key wait until this is dropped, and so does a hand-over of its partition. With a
+/// [store](crate::Store), the key is then saved if this was borrowed mutably or removed.
 pub struct Entry<T> {
     value: Option<T>,
     loan: Loan,
@@ -67,14 +67,13 @@ impl<T> Entry<T> {
     /// a reply has to wait.
     pub(crate) fn new(
         lease: Lease<T>,
-        has_store: bool,
         user: User,
         caller: Option<Caller>,
         began: Instant,
     ) -> (Self, Option<oneshot::Receiver<Saved>>) {
         let lent = lease.cell.lock().state.lend(user);
         let (value, loan) = lent.expect("invariant: a lease has entered for a value");
-        let (reply, saved) = has_store.then(oneshot::channel).unzip();
+        let (reply, saved) = lease.holder.has_store().then(oneshot::channel).unzip();
         let lease = Some(lease);
         let entry = Self {
             value: Some(value),
@@ -110,10 +109,33 @@ impl<T> Entry<T> {
         self.caller
     }
 
-    /// Removes the key, and returns its value. [`save`](crate::Shards::save) gets `None`, and the next call for the
-    /// key loads it again.
+    /// Removes the key, and returns its value. A [store](crate::Store) deletes its row, and the next call for the key
+    /// loads it again.
     pub fn remove(mut self) -> T {
         self.value.take().expect(HAS_VALUE)
+    }
+
+    /// Drops a value whose user has not finished its change, unless the store lacks acknowledged changes of it. Returns
+    /// whether it has done so.
+    fn roll_back(&mut self, cell: &Cell<T>) -> bool {
+        if self.reply.is_none() || self.value.is_none() {
+            return false;
+        }
+        let mut inner = cell.lock();
+        let is_cancelled = inner.state.current(self.loan).is_some_and(|loan| loan.is_cancelled);
+        let is_unfinished = self.loan.is_writing && (is_cancelled || panicking());
+        if !is_unfinished || inner.state.is_inherited() {
+            return false;
+        }
+        inner.end_streams();
+        let round = inner.state.roll_back();
+        drop(inner);
+        let failure = Err(format!("{} has not finished its change", self.loan.user));
+        if let Some(round) = round {
+            round.end(&failure);
+        }
+        drop(self.reply.take().map(|reply| reply.send(failure)));
+        true
     }
 
     /// Puts the value back. Returns when the key has to be saved, unless this entry needs no further save.
@@ -165,8 +187,11 @@ impl<T> Drop for Entry<T> {
             history.on_removed(&cell.key, holder.partitions);
         }
         if self.loan.is_writing && panicking() {
-            let reason = format!("{} has not ended; what it has changed stays", self.loan.user);
+            let reason = format!("{} has not ended; {}", self.loan.user, holder.fate_of_changes());
             holder.warn_of_key(&cell.key, "a handler has panicked", &reason);
+        }
+        if self.roll_back(cell) {
+            return;
         }
         let begin_save = holder.begin_save;
         match self.release(cell) {
@@ -225,9 +250,8 @@ impl<T> Visit<T> {
             };
             let now = Instant::now();
             let had_value = lease.as_ref().is_some_and(|it| it.cell.lock().state.has_value());
-            let (has_store, lease) = match lease.map(|mut lease| (lease.enter(now), lease)) {
-                Some((Found::Value { has_store, .. }, lease)) => (has_store, lease),
-                Some((Found::Inherited, lease)) => (true, lease),
+            let lease = match lease.map(|mut lease| (lease.enter(now), lease)) {
+                Some((Found::Value { .. } | Found::Inherited, lease)) => lease,
                 Some((Found::Nothing, _)) if !had_value => continue,
                 // A value that has just been dropped was outdated.
                 Some((Found::Nothing | Found::Moved, _)) | None => {
@@ -235,7 +259,7 @@ impl<T> Visit<T> {
                     continue;
                 }
             };
-            let mut entry = Entry::new(lease, has_store, User::Visit, None, now).0;
+            let mut entry = Entry::new(lease, User::Visit, None, now).0;
             entry.visit_saves = Some(self.saves.clone());
             return Some(entry);
         }

@@ -10,8 +10,8 @@ use crate::singleton::SingletonStats;
 #[non_exhaustive]
 pub enum Event<T> {
     /// A value that has lost to another one: two members have held the key, as after a split, and no
-    /// [`merge`](crate::Shards::merge) has combined the copies. With [`save`](crate::Shards::save), this happens only
-    /// to values that come from a holder without it.
+    /// [`merge`](crate::Shards::merge) has combined the copies. With a store, this happens only to values that
+    /// come from a holder without one.
     Duplicate {
         /// The key, which keeps its other value or stays removed.
         key: String,
@@ -44,13 +44,13 @@ pub struct Stats {
     pub losses: u64,
     /// The keys of which it has received a second copy.
     pub duplicates: u64,
-    /// How long each load has taken, whether or not it has succeeded.
+    /// How long each load or check of a key has taken, whether or not it has succeeded.
     pub load_times: Histogram,
     /// The same for saves.
     pub save_times: Histogram,
     /// The saves that have succeeded.
     pub saves: u64,
-    /// The saves that have failed, panicked or timed out.
+    /// The saves that have failed, met a conflict, panicked or timed out.
     pub failed_saves: u64,
     /// The idle keys that it has dropped.
     pub evictions: u64,

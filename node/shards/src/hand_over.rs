@@ -207,7 +207,7 @@ impl<T: Value> Sender<'_, T> {
         self.closing.remove(&partition);
         let table = self.holder.table.lock();
         let own = &table.partitions[partition as usize];
-        let mut is_saved = table.save.is_some();
+        let mut is_saved = table.has_store;
         let mut awaited = Vec::new();
         let current = own.keys.values().filter(|cell| {
             let state = &cell.lock().state;
@@ -220,7 +220,9 @@ impl<T: Value> Sender<'_, T> {
             }
             is_current
         });
-        let cells = Vec::from_iter(current.cloned());
+        let mut cells = Vec::from_iter(current.cloned());
+        // The receiver writes each value of an unsaved partition over its row, which may be newer than a saved copy.
+        cells.retain(|cell| is_saved || cell.lock().state.is_unsaved(table.has_store));
         // The receiver loads a saved key that comes without a value, so its timer is not lost.
         awaited.retain(|_| is_saved);
         let is_doubted = table.tokens.is_doubted(partition);

@@ -95,7 +95,9 @@ impl<T: Value, R: Send + 'static> Drop for Handling<'_, T, R> {
             }
             // A timer has no caller that would notice.
             _ if is_writing || user == User::Timer => {
-                let reason = format!("{user} has not ended in time; what it has changed stays");
+                let reason =
+                    format!("{user} has not ended in time; {}", self.holder.fate_of_changes());
+                self.cell.lock().state.on_cancelled(self.loan);
                 self.holder.warn_of_key(&self.cell.key, "a handler is cancelled", &reason);
             }
             _ if loan.is_some() => debug!(key = excerpt(&self.cell.key), "a reader is cancelled"),

@@ -14,7 +14,7 @@ use rumormill_endpoint::{Clock, Endpoint, session::Moment};
 use rumormill_primitives::{
     LogLimiter,
     sync::{Mutex, MutexGuard, RwLock},
-    task::{BoxFuture, Boxed},
+    task::Boxed,
 };
 use rumormill_protocol::{Codec, Protocols};
 use rumormill_state::{ClusterState, Member, Owners, Placement};
@@ -34,6 +34,7 @@ use crate::{
     key::{Cell, Lease, State},
     leftovers::Leftovers,
     shards::Value,
+    source::Source,
     timers::Timers,
     tokens::Tokens,
     waits::Latch,
@@ -54,12 +55,13 @@ pub(crate) struct Holder<T> {
     pub(crate) protocols: Protocols,
     pub(crate) owners: Owners,
     pub(crate) table: Mutex<Table<T>>,
-    pub(crate) load: Box<dyn Fn(String) -> Boxed<Result<T, BoxError>> + Send + Sync>,
+    pub(crate) source: Source<T>,
     pub(crate) loads: Semaphore,
     /// Starts the task that saves a key. A destructor cannot name it, since it cannot require `T: Send`.
     pub(crate) begin_save: fn(Lease<T>),
     pub(crate) merge: RwLock<Option<Arc<Merge<T>>>>,
     pub(crate) on_event: RwLock<Option<Arc<OnEvent<T>>>>,
+    pub(crate) on_saved: RwLock<Option<Arc<OnSaved<T>>>>,
     pub(crate) evict_after: watch::Sender<Option<Duration>>,
     /// Notified when a partition arrives, is gone, closes, is doubted or can be frozen, and when the owners change.
     pub(crate) changed: Notify,
@@ -67,7 +69,7 @@ pub(crate) struct Holder<T> {
     pub(crate) lacks: Notify,
     /// Makes it ask whether other members have the tokens that it doubts.
     pub(crate) doubts: Notify,
-    /// Makes it save the values that were changed without `save`.
+    /// Makes it save the values that were changed at a holder without a store.
     pub(crate) inherits: Notify,
     /// The member asks for one set of partitions at a time.
     pub(crate) asking: tokio::sync::Mutex<()>,
@@ -91,7 +93,7 @@ pub(crate) struct Holder<T> {
 pub(crate) struct Table<T> {
     pub(crate) tokens: Tokens,
     pub(crate) partitions: Vec<Partition<T>>,
-    pub(crate) save: Option<Arc<SaveFn<T>>>,
+    pub(crate) has_store: bool,
     pub(crate) timers: Option<Timers<T>>,
     /// What the calls in the queues of all keys count for.
     pub(crate) queued_bytes: usize,
@@ -121,12 +123,15 @@ pub(crate) struct Partition<T> {
 
 pub(crate) type Keys<T> = BTreeMap<Arc<str>, Arc<Cell<T>>>;
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
-pub(crate) type SaveFn<T> =
-    dyn for<'a> Fn(String, Option<&'a mut T>) -> BoxFuture<'a, Result<(), BoxError>> + Send + Sync;
 pub(crate) type Merge<T> = dyn Fn(&mut T, T) + Send + Sync;
+type OnSaved<T> = dyn Fn(&str, &mut T) + Send + Sync;
 type OnEvent<T> = dyn Fn(Event<T>) + Send + Sync;
 
 impl<T> Holder<T> {
+    pub(crate) fn has_store(&self) -> bool {
+        self.source.store.is_some()
+    }
+
     pub(crate) fn report(&self, event: Event<T>) {
         let on_event = self.on_event.read().clone();
         if let Some(on_event) = on_event {
@@ -142,6 +147,11 @@ impl<T> Holder<T> {
             Some(more) => warn!(placement, key = excerpt(key), reason, "{problem}{more}"),
             None => debug!(placement, key = excerpt(key), reason, "{problem}"),
         }
+    }
+
+    /// Says what becomes of the changes of a handler that has not ended.
+    pub(crate) fn fate_of_changes(&self) -> &'static str {
+        if self.has_store() { "its changes are not saved" } else { "what it has changed stays" }
     }
 
     pub(crate) fn count_cancelled(&self) {
@@ -218,12 +228,12 @@ impl<T: Send + 'static> Holder<T> {
 }
 
 impl<T> Table<T> {
-    pub(crate) fn new(own: NodeId, partitions: u32, awake_at: Moment) -> Self {
+    pub(crate) fn new(own: NodeId, partitions: u32, has_store: bool, awake_at: Moment) -> Self {
         let empty = |_| Partition { keys: Keys::new(), history: History::default(), era: 0 };
         Self {
             tokens: Tokens::new(own, partitions),
             partitions: (0..partitions).map(empty).collect(),
-            save: None,
+            has_store,
             timers: None,
             queued_bytes: 0,
             awake_at,
@@ -252,7 +262,7 @@ impl<T> Table<T> {
     /// loaded again.
     pub(crate) fn outdate(&mut self, partition: u32) {
         let era = &mut self.partitions[partition as usize].era;
-        *era = era.wrapping_add(self.save.is_some().into());
+        *era = era.wrapping_add(self.has_store.into());
         self.end_streams(partition);
         self.schedule_all(partition);
     }

@@ -65,7 +65,8 @@ pub(crate) enum Found {
     /// A value with changes that were acknowledged without a save. A failed save of later ones must not drop those.
     Inherited,
     Value {
-        has_store: bool,
+        /// Whether the value has to be compared with its row before it is read.
+        needs_check: bool,
         /// Whether the timer has to run first. No user waits for it twice, so it cannot block its key.
         is_timer_due: bool,
     },
@@ -101,9 +102,13 @@ impl<T> Inner<T> {
         self.streams.take().inspect(|ended| ended.set());
     }
 
+    pub(crate) fn has_streams(&self) -> bool {
+        self.streams.as_ref().is_some_and(|ended| Arc::strong_count(ended) > 1)
+    }
+
     /// Whether a timer or a stream keeps the key in memory.
     pub(crate) fn is_pinned(&self) -> bool {
-        self.state.has_timer() || self.streams.as_ref().is_some_and(|it| Arc::strong_count(it) > 1)
+        self.state.has_timer() || self.has_streams()
     }
 }
 
@@ -159,13 +164,12 @@ impl<T> Lease<T> {
         }
         table.tokens.enter(self.partition);
         self.has_entered = true;
-        let has_store = table.save.is_some();
-        if has_store && inner.state.is_inherited() {
+        if table.has_store && inner.state.is_inherited() {
             return Found::Inherited;
         }
         let is_timer_due = inner.state.timer_runs() == self.timer_runs
             && table.timers.as_ref().is_some_and(|timers| timers.is_due(&inner.state));
-        Found::Value { has_store, is_timer_due }
+        Found::Value { needs_check: inner.state.needs_check(now), is_timer_due }
     }
 
     /// Whether the key's timer has run since this user arrived.

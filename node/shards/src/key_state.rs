@@ -13,6 +13,8 @@
 
 use std::{fmt, mem::replace, time::Duration};
 
+use tokio::time::Instant;
+
 use crate::history::Origin;
 
 /// One key with a value `T`. `R` is a *round*: the calls whose replies wait for the next save.
@@ -22,6 +24,8 @@ pub(crate) struct KeyState<T, R> {
     era: u32,
     /// Only a value that was loaded without a store has one.
     origin: Option<Origin>,
+    /// Only a value that was loaded from a store, or saved to it, has one.
+    row: Option<Row>,
     /// The number of the last loan.
     loans: u32,
     timer: Timer,
@@ -34,6 +38,8 @@ pub(crate) struct Loan {
     pub(crate) user: User,
     /// Whether the user has borrowed the value mutably.
     pub(crate) is_writing: bool,
+    /// Whether the user was cancelled before it had released the value.
+    pub(crate) is_cancelled: bool,
 }
 
 /// What borrows a value.
@@ -49,7 +55,7 @@ pub(crate) enum User {
 /// How a save has ended.
 pub(crate) enum SaveEnd<T> {
     /// The store has this value, or has deleted the key.
-    Saved(Option<T>),
+    Saved { value: Option<T>, version: Option<i64>, now: Instant },
     /// The store may have the former value or the new one, which may have had a timer.
     Failed { has_timer: bool },
     /// The value is inherited, and stays so.
@@ -86,11 +92,30 @@ enum Changes<R> {
     Pending(R),
 }
 
+/// What is known of the row of a value.
+#[derive(Clone, Copy)]
+struct Row {
+    /// `None` if the store had no row.
+    version: Option<i64>,
+    check: Check,
+}
+
+/// The comparison of a value's version with that of its row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    DueAt(Instant),
+    Running,
+    /// The row has another version.
+    Mismatch,
+}
+
 #[derive(Default)]
 struct Timer {
     phase: TimerPhase,
     /// Whether the value or the store has a time. Such a key is loaded again without a call.
     is_set: bool,
+    /// When a key without a value has to be loaded, if its last holder has passed its time on.
+    load_at: u64,
     attempts: Attempts,
     /// How often the handler has ended. It wraps around.
     runs: u32,
@@ -123,13 +148,13 @@ struct Attempts {
 /// # The value
 impl<T, R> KeyState<T, R> {
     pub(crate) fn absent() -> Self {
-        Self { phase: Phase::Absent, era: 0, origin: None, loans: 0, timer: Timer::default() }
+        let timer = Timer::default();
+        Self { phase: Phase::Absent, era: 0, origin: None, row: None, loans: 0, timer }
     }
 
-    /// Returns a key that another member has handed over.
-    pub(crate) fn arrived(value: T, origin: Option<Origin>, is_saved: bool, era: u32) -> Self {
-        let changes = if is_saved { Changes::None } else { Changes::Acked };
-        Self { phase: Phase::Idle(value, changes), era, origin, ..Self::absent() }
+    /// Returns a key that another member has handed over. A holder with a store takes no value that is saved.
+    pub(crate) fn arrived(value: T, origin: Option<Origin>, era: u32) -> Self {
+        Self { phase: Phase::Idle(value, Changes::Acked), era, origin, ..Self::absent() }
     }
 
     /// Returns the value, unless a user has it.
@@ -160,7 +185,8 @@ impl<T, R> KeyState<T, R> {
 
     /// Whether the store may have a newer value.
     pub(crate) fn is_outdated(&self, era: u32) -> bool {
-        self.era != era && !self.is_changed()
+        let is_mismatch = self.row.is_some_and(|row| row.check == Check::Mismatch);
+        (self.era != era || is_mismatch) && !self.is_changed()
     }
 
     /// Whether the value would be lost with this member.
@@ -183,12 +209,14 @@ impl<T, R> KeyState<T, R> {
             return None;
         }
         self.era = era;
+        self.row = None;
         self.take()
     }
 
     pub(crate) fn on_loaded(&mut self, value: T, origin: Option<Origin>) {
         debug_assert!(!self.has_value());
         self.origin = origin;
+        self.timer.load_at = 0;
         self.phase = Phase::Idle(value, Changes::None);
     }
 
@@ -203,7 +231,8 @@ impl<T, R> KeyState<T, R> {
         match replace(&mut self.phase, Phase::Absent) {
             Phase::Idle(value, changes) => {
                 self.loans = self.loans.wrapping_add(1);
-                let loan = Loan { number: self.loans, user, is_writing: false };
+                let loan =
+                    Loan { number: self.loans, user, is_writing: false, is_cancelled: false };
                 self.phase = Phase::Lent(loan, changes);
                 Some((value, loan))
             }
@@ -219,6 +248,22 @@ impl<T, R> KeyState<T, R> {
         let Phase::Lent(loan, _) = &mut self.phase else { unreachable!("{IS_LENT}") };
         loan.is_writing = true;
         self.origin.iter_mut().for_each(|origin| origin.is_changed = true);
+    }
+
+    /// Notes that the user of a loan will not get to its end.
+    pub(crate) fn on_cancelled(&mut self, loan: Loan) {
+        if let Phase::Lent(current, _) = &mut self.phase {
+            current.is_cancelled |= current.number == loan.number;
+        }
+    }
+
+    /// Gives up a lent value that is half changed, so that the key is loaded again. Returns the round that fails with it.
+    pub(crate) fn roll_back(&mut self) -> Option<R> {
+        match replace(&mut self.phase, Phase::Absent) {
+            Phase::Lent(_, Changes::None) => None,
+            Phase::Lent(_, Changes::Pending(round)) => Some(round),
+            _ => unreachable!("invariant: only a lent value that the store has is rolled back"),
+        }
     }
 
     /// Returns a loan as it is now, unless it has ended.
@@ -288,12 +333,62 @@ impl<T, R> KeyState<T, R> {
         debug_assert!(matches!(self.phase, Phase::Saving));
         self.phase = Phase::Absent;
         match end {
-            SaveEnd::Saved(Some(value)) => self.phase = Phase::Idle(value, Changes::None),
-            SaveEnd::Saved(None) => self.timer.is_set = false,
+            SaveEnd::Saved { value: Some(value), version, now } => {
+                self.phase = Phase::Idle(value, Changes::None);
+                self.on_confirmed(version, now);
+            }
+            SaveEnd::Saved { value: None, .. } => self.timer.is_set = false,
             // Only the store knows what a failed save has done, so the next user loads the key.
             SaveEnd::Failed { has_timer } => self.timer.is_set |= has_timer,
             SaveEnd::Interrupted(value) => self.phase = Phase::Idle(value, Changes::Acked),
         }
+    }
+}
+
+/// # The row
+impl<T, R> KeyState<T, R> {
+    /// Returns the version that the next save expects. It is not known for an inherited value.
+    pub(crate) fn row_version(&self) -> Option<Option<i64>> {
+        self.row.map(|row| row.version)
+    }
+
+    /// Notes that the store has just shown this version for the value.
+    pub(crate) fn on_confirmed(&mut self, version: Option<i64>, now: Instant) {
+        self.row = Some(Row { version, check: Check::DueAt(now + CHECK_INTERVAL) });
+    }
+
+    /// Whether the value has to be compared with its row before it is read. The save of a changed one does that.
+    pub(crate) fn needs_check(&self, now: Instant) -> bool {
+        let is_due = |row: Row| matches!(row.check, Check::DueAt(at) if at <= now);
+        self.row.is_some_and(is_due) && self.has_value() && !self.is_changed()
+    }
+
+    /// Returns the version with which a check has to compare, unless one is running or has found a mismatch.
+    pub(crate) fn begin_check(&mut self) -> Option<Option<i64>> {
+        let row = self.row.as_mut().filter(|row| matches!(row.check, Check::DueAt(_)))?;
+        row.check = Check::Running;
+        Some(row.version)
+    }
+
+    /// Ends the check of the version `own`. `stored` is `None` if the store has not answered. Returns whether the value
+    /// is outdated now.
+    pub(crate) fn end_check(
+        &mut self,
+        own: Option<i64>,
+        stored: Option<Option<i64>>,
+        now: Instant,
+    ) -> bool {
+        // A save that is under way may be what has changed the row.
+        let stored = stored.filter(|_| !self.is_changed());
+        // After a load or a save, the answer is about an earlier value.
+        let is_meant = |row: &&mut Row| row.check == Check::Running && row.version == own;
+        let Some(row) = self.row.as_mut().filter(is_meant) else { return false };
+        row.check = match stored {
+            Some(stored) if stored == own => Check::DueAt(now + CHECK_INTERVAL),
+            Some(_) => Check::Mismatch,
+            None => Check::DueAt(now + CHECK_RETRY),
+        };
+        row.check == Check::Mismatch
     }
 }
 
@@ -303,8 +398,10 @@ impl<T, R> KeyState<T, R> {
         self.timer.is_set
     }
 
-    /// Notes that the store may have a time for this key.
-    pub(crate) fn expect_timer(&mut self) {
+    /// Notes that the store may have a time for this key, which is not before `at`.
+    pub(crate) fn expect_timer(&mut self, at: u64) {
+        let earlier = if self.timer.is_set { self.timer.load_at } else { u64::MAX };
+        self.timer.load_at = if self.has_value() { 0 } else { at.min(earlier) };
         self.timer.is_set = true;
     }
 
@@ -322,7 +419,7 @@ impl<T, R> KeyState<T, R> {
         }
         let is_current = self.has_value() && !self.is_outdated(era);
         let is_ahead = has_store && self.is_changed();
-        let Timer { phase, is_set, attempts, .. } = &mut self.timer;
+        let Timer { phase, is_set, load_at, attempts, .. } = &mut self.timer;
         let at = if is_current {
             // Until the change is saved, the store may still have the former time.
             *is_set = time.is_some() || (*is_set && is_ahead);
@@ -332,7 +429,7 @@ impl<T, R> KeyState<T, R> {
         } else {
             // The time is believed only once the key is loaded again.
             *is_set = has_store && (*is_set || time.is_some());
-            is_set.then_some(attempts.retry_at)
+            is_set.then_some(attempts.retry_at.max(*load_at))
         };
         *phase = at.map_or(TimerPhase::Idle, TimerPhase::Waiting);
     }
@@ -405,6 +502,10 @@ impl fmt::Display for User {
 }
 
 const IS_LENT: &str = "invariant: a value stays lent until its user releases it";
+/// For how long a value is read without a look at its row.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The wait after a check without a result. Each check can delay the reads of its key by a second.
+const CHECK_RETRY: Duration = Duration::from_secs(10);
 /// The waits before a timer is tried again for the same time.
 const MIN_BACK_OFF: Duration = Duration::from_millis(100);
 const MAX_BACK_OFF: Duration = Duration::from_secs(10);

@@ -51,17 +51,11 @@ pub(crate) async fn leave<T>(holder: &Holder<T>, deadline: Instant) -> Result<()
         () = run_out_of_time(holder, deadline) => holder.table.lock().tokens.close(),
     }
     set_aside(holder);
-    let (keys, timers, has_rejected) = {
+    let (keys, has_rejected) = {
         let table = holder.table.lock();
-        (table.lost_keys(), table.waiting_timers(), !table.leftovers.rejected.is_empty())
+        (table.lost_keys(), !table.leftovers.rejected.is_empty())
     };
     holder.close();
-    if timers > 0 && keys == 0 {
-        warn!(
-            placement = &*holder.name,
-            timers, "no member has taken these timers, so they wait until their keys are loaded"
-        );
-    }
     if keys > 0 {
         let reason = match has_takers {
             Some(_) if has_rejected => {

@@ -41,7 +41,7 @@ impl<T> Table<T> {
         let Leftovers { rejected, set_aside, returned, .. } = &self.leftovers;
         let staying = self.partitions.iter().zip(0..).filter(|(_, it)| !rejected.contains_key(it));
         let cells = staying.flat_map(|(partition, _)| partition.keys.values());
-        let unsaved = cells.filter(|cell| cell.lock().state.is_unsaved(self.save.is_some()));
+        let unsaved = cells.filter(|cell| cell.lock().state.is_unsaved(self.has_store));
         unsaved.count() + set_aside.len() + returned
     }
 }
@@ -57,7 +57,7 @@ pub(crate) async fn remaining<T: Value>(holder: &Holder<T>) -> Vec<(String, T)> 
     // The senders are aborted, but one may still be encoding on another thread.
     let _senders = holder.batches.acquire_many(MAX_BATCHES as u32).await;
     let mut table = holder.table.lock();
-    let has_store = table.save.is_some();
+    let has_store = table.has_store;
     let mut values = take(&mut table.leftovers.set_aside);
     let mut cells = Vec::new();
     for partition in 0..holder.partitions {

@@ -1,7 +1,8 @@
 //! Shards keep the state of each key in the memory of one member, and move that state when the key
 //! gets a new owner.
 //!
-//! `node.shards` returns the [`Shards`] of a placement. The guide, `docs/guide/shards.md`,
+//! `node.stored_shards` returns the [`Shards`] of a placement whose values are also in a [`Store`], and `node.shards`
+//! those whose values are only in memory. The guide, `docs/guide/shards.md`,
 //! describes the guarantees during restarts, crashes and network partitions.
 //!
 //! ```
@@ -41,17 +42,21 @@ mod store;
 
 mod absences;
 mod calls;
+mod checks;
 mod copies;
 mod driver;
 mod hand_over;
 mod handling;
 mod holder;
+mod janitor;
 mod key;
 mod leave;
 mod leftovers;
+mod loads;
 mod receiver;
 mod saves;
 mod search;
+mod source;
 mod streams;
 mod timers;
 mod waits;
@@ -68,10 +73,12 @@ pub use driver::Hosted;
 pub use entry::{Entry, Visit};
 pub use error::ShardsError;
 pub use event::{Event, Stats};
-pub use shards::{Handler, Load, Save, Shards, Value};
+pub use shards::{Handler, Load, Shards, Value};
 #[doc(hidden)]
 pub use singleton::SingletonStats;
 pub use singleton::Stop;
+#[doc(hidden)]
+pub use source::Source;
 pub use store::{Change, DueKey, DuePage, SaveOutcome, Store, StoreError};
 #[doc(hidden)]
 pub use wire::recode;

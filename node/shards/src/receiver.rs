@@ -75,9 +75,14 @@ async fn receive<T: Value>(
         let mut keys = Vec::new();
         for (key, value, origin) in encoded {
             match decode(value) {
+                // The row may have more than the sender has read of it, so only the time of the timer is kept.
+                Ok(value) if notes.is_saved && holder.has_store() => {
+                    let time = holder.table.lock().time_of(&value);
+                    without_value.extend(time.map(|time| (partition, key, time)));
+                }
                 Ok(value) => keys.push((key, value, origin)),
                 // A value that the store has can be loaded instead.
-                Err(_) if notes.is_saved => without_value.push((partition, key)),
+                Err(_) if notes.is_saved => without_value.push((partition, key, 0)),
                 Err(error) => {
                     problem = format!("it cannot decode the value of '{}': {error}", excerpt(key));
                     rejected.push(key);
@@ -89,8 +94,8 @@ async fn receive<T: Value>(
         }
     }
     let partitions = take_over(holder, stream.peer(), head.id, decoded).await;
-    for (partition, key) in without_value {
-        holder.table.lock().load_for_timer(partition, key);
+    for (partition, key, time) in without_value {
+        holder.table.lock().load_for_timer(partition, key, time);
     }
     stream
         .write_all(&version.encode_taken(&Taken { partitions, rejected, problem: &problem }))

@@ -1,8 +1,8 @@
-//! Loads, saves and evicts keys.
+//! Saves keys.
 //!
-//! Loads and saves run in tasks of their own, since they belong to the key and not to the caller that has caused them.
+//! A save runs in a task of its own, since it belongs to the key and not to the caller that has caused it.
 
-use std::{future::poll_fn, mem::take, sync::Arc, task::Poll, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use rumormill_endpoint::Retry;
 use rumormill_primitives::task::boxed;
@@ -11,19 +11,19 @@ use rumormill_transport_api::with_causes;
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     task::{JoinSet, coop::consume_budget},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until},
 };
 use tracing::Instrument;
 
 use crate::{
     event::Event,
-    history::Origin,
-    holder::{BoxError, Holder, SaveFn, encode, without_panic},
+    holder::{BoxError, Holder, encode, without_panic},
     key::{Found, Lease},
     key_state::SaveEnd,
-    shards::{Save, Value},
-    tokens::Access,
-    waits::{doubling, retry_at, sleep_until_some},
+    shards::Value,
+    source::guarded,
+    store::{Change, SaveOutcome},
+    waits::{doubling, retry_at},
 };
 
 /// The calls whose replies wait for the next save of a key.
@@ -38,57 +38,10 @@ pub(crate) struct Round {
 /// The result of a save, with the text of its error.
 pub(crate) type Saved = Result<(), String>;
 
-pub(crate) fn erase<T: Value>(
-    save: impl for<'a> Save<'a, T> + Clone + Send + Sync + 'static,
-) -> Arc<SaveFn<T>> {
-    Arc::new(move |key, value| {
-        let save = save.clone();
-        Box::pin(async move { save(key, value).await })
-    })
-}
-
-/// Loads a key or saves the value that it has, for a call with so much time. Returns `None` if the key has moved.
-pub(crate) async fn prepare<T: Value>(
-    lease: Lease<T>,
-    found: Found,
-    time_left: Duration,
-) -> Result<Option<Lease<T>>, BoxError> {
-    let holder = lease.holder.clone();
-    let task = async move {
-        if found != Found::Nothing {
-            save(&lease).await;
-            return Ok(Some(lease));
-        }
-        let holder = lease.holder.clone();
-        let _permit = holder.loads.try_acquire().map_err(|_| "too many keys are loading")?;
-        let began = Instant::now();
-        let loading = (holder.load)(lease.cell.key.to_string());
-        let loaded = tokio::select! {
-            biased;
-            // This task has the turn, so it gets no second one. The wait ends when the partition is gone.
-            _ = lease.cell.turn.acquire() => return Ok(None),
-            () = holder.closed.wait() => return Ok(None),
-            loaded = timeout(STORE_TIMEOUT.max(time_left), loading) => loaded,
-        };
-        let has_store = {
-            let mut table = holder.table.lock();
-            table.stats.load_times.record(began.elapsed());
-            table.save.is_some()
-        };
-        let value = loaded.map_err(|_| TIMED_OUT)??;
-        // A store decides between two copies by itself.
-        let encoded = if has_store { None } else { encode(&value, Vec::new()).ok() };
-        let origin = encoded.as_deref().map(Origin::new);
-        let mut inner = lease.cell.lock();
-        inner.state.on_loaded(value, origin);
-        inner.used_at = Instant::now();
-        drop(inner);
-        Ok(Some(lease))
-    };
-    match holder.spawn(boxed(task.in_current_span())).await {
-        Ok(Some(prepared)) => prepared,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        _ => Ok(None),
+impl Round {
+    /// Releases the replies.
+    pub(crate) fn end(self, saved: &Saved) {
+        self.replies.into_iter().for_each(|reply| _ = reply.send(saved.clone()));
     }
 }
 
@@ -112,7 +65,7 @@ pub(crate) fn begin_save<T: Value>(mut lease: Lease<T>) {
     holder.spawn(boxed(task.in_current_span()));
 }
 
-/// Saves the values that come from holders without `save`, each time `inherits` is notified. Never returns.
+/// Saves the values that come from holders without a store, each time `inherits` is notified. Never returns.
 pub(crate) async fn save_inherited<T: Value>(holder: Arc<Holder<T>>) {
     let mut saves = JoinSet::new();
     loop {
@@ -144,56 +97,9 @@ pub(crate) async fn save_inherited<T: Value>(holder: Arc<Holder<T>>) {
     }
 }
 
-/// Drops the keys that have been idle for `evict_after`. Never returns.
-pub(crate) async fn evict_idle<T>(holder: Arc<Holder<T>>) {
-    let mut setting = holder.evict_after.subscribe();
-    loop {
-        let limit = *setting.borrow_and_update();
-        let interval = limit.map(|limit| (limit / 8).clamp(MIN_EVICT_INTERVAL, MAX_EVICT_INTERVAL));
-        tokio::select! {
-            biased;
-            _ = setting.changed() => continue,
-            () = sleep_until_some(interval.map(|interval| Instant::now() + interval)) => (),
-        }
-        let Some(since) = limit.and_then(|limit| Instant::now().checked_sub(limit)) else {
-            continue;
-        };
-        for partition in 0..holder.partitions {
-            evict(&holder, partition, since);
-            consume_budget().await;
-        }
-    }
-}
-
-fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
-    // Declared before the lock, so that the program's values are dropped without it.
-    let mut evicted = Vec::new();
-    let table = &mut *holder.table.lock();
-    if table.tokens.access(partition) != Access::Granted {
-        return;
-    }
-    let has_store = table.save.is_some();
-    let partition = &mut table.partitions[partition as usize];
-    let idle = partition.keys.extract_if(.., |_, cell| {
-        let inner = cell.lock();
-        let is_idle = inner.users == 0 && inner.used_at <= since && !inner.is_pinned();
-        is_idle && !(has_store && inner.state.is_changed())
-    });
-    evicted.extend(idle);
-    for (key, _) in evicted.iter().filter(|_| !has_store) {
-        partition.history.on_removed(key, holder.partitions);
-    }
-    // An empty tree would keep its root.
-    if partition.keys.is_empty() {
-        take(&mut partition.keys);
-    }
-    table.stats.evictions += evicted.len() as u64;
-}
-
 /// Saves a key in the turn of a lease that has entered, and releases the replies of its round.
-async fn save<T: Value>(lease: &Lease<T>) {
+pub(crate) async fn save<T: Value>(lease: &Lease<T>) {
     let Lease { holder, cell, .. } = lease;
-    let save = holder.table.lock().save.clone().expect("invariant: `save` is never unset");
     let (mut value, round) = {
         let mut inner = cell.lock();
         inner.busy_since = Instant::now();
@@ -201,6 +107,7 @@ async fn save<T: Value>(lease: &Lease<T>) {
         let Some(begun) = inner.state.begin_save() else { return };
         begun
     };
+    let expected = cell.lock().state.row_version();
     // The changes of a round are not acknowledged yet, and its callers wait. An inherited value has no other copy.
     let attempts = if round.is_some() { 1 } else { MAX_INHERITED_ATTEMPTS };
     // A failed attempt may have changed it, as by raising its version, so the next one begins with a copy.
@@ -210,7 +117,7 @@ async fn save<T: Value>(lease: &Lease<T>) {
     let saving = async {
         let mut failures = 0;
         loop {
-            let saved = attempt(holder, &*save, &cell.key, value.as_mut()).await;
+            let saved = attempt(holder, &cell.key, value.as_mut(), expected).await;
             failures += 1;
             if saved.is_ok() || failures == attempts {
                 return saved;
@@ -224,7 +131,7 @@ async fn save<T: Value>(lease: &Lease<T>) {
         () = holder.saves_cancelled.wait() => None,
         saved = saving => Some(saved),
     };
-    if saved != Some(Ok(())) {
+    if !matches!(saved, Some(Ok(_))) {
         value = restore().or(value);
     }
     if saved.is_none() {
@@ -241,12 +148,17 @@ async fn save<T: Value>(lease: &Lease<T>) {
     if value.is_none() {
         cell.lock().end_streams();
     }
-    let end = if saved.is_ok() { SaveEnd::Saved(value) } else { SaveEnd::Failed { has_timer } };
+    let on_saved = holder.on_saved.read().clone();
+    if let Some((on_saved, value)) = on_saved.zip(value.as_mut()) {
+        without_panic(|| on_saved(&cell.key, value)).unwrap_or_default();
+    }
+    let end = match saved {
+        Ok(version) => SaveEnd::Saved { value, version, now: Instant::now() },
+        Err(_) => SaveEnd::Failed { has_timer },
+    };
     cell.lock().state.end_save(end);
     match (round, dropped) {
-        (Some(round), _) => {
-            round.replies.into_iter().for_each(|reply| _ = reply.send(saved.clone()))
-        }
+        (Some(round), _) => round.end(&saved.map(drop)),
         (None, Some(value)) => {
             holder.table.lock().stats.duplicates += 1;
             holder.report(Event::Duplicate { key: cell.key.to_string(), value });
@@ -255,18 +167,15 @@ async fn save<T: Value>(lease: &Lease<T>) {
     }
 }
 
-async fn attempt<T>(
+/// Writes a value once, and returns the new version of its row. `expected` is `None` if the key was never loaded.
+async fn attempt<T: Value>(
     holder: &Holder<T>,
-    save: &SaveFn<T>,
     key: &str,
     value: Option<&mut T>,
-) -> Saved {
+    expected: Option<Option<i64>>,
+) -> Result<Option<i64>, String> {
     let began = Instant::now();
-    let mut saving = save(key.into(), value);
-    let saving = poll_fn(|cx| {
-        without_panic(|| saving.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
-    });
-    let saved = timeout(STORE_TIMEOUT, saving).await.unwrap_or_else(|_| Err(TIMED_OUT.into()));
+    let saved = guarded(write(holder, key, value, expected)).await;
     let saved = saved.map_err(|error| with_causes(&*error));
     let mut table = holder.table.lock();
     table.stats.save_times.record(began.elapsed());
@@ -276,18 +185,46 @@ async fn attempt<T>(
     saved.inspect_err(|error| holder.warn_of_key(key, "a key cannot be saved", error))
 }
 
-/// How long a load or a save may take, so that a dead connection to the store does not block its key for good.
-const STORE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The loads that run at a time, with or without a caller. Further ones fail at once.
-pub(crate) const MAX_LOADS: usize = 1 << 16;
+async fn write<T: Value>(
+    holder: &Holder<T>,
+    key: &str,
+    value: Option<&mut T>,
+    expected: Option<Option<i64>>,
+) -> Result<Option<i64>, BoxError> {
+    let load_version = async || (holder.source.load)(key.into()).await.map(|(_, version)| version);
+    let expected = match expected {
+        Some(expected) => expected,
+        // An inherited value replaces whatever the row has.
+        None => load_version().await?,
+    };
+    let due_ms = value.as_deref().and_then(|value| holder.table.lock().due_ms(value));
+    let (change, version) = match (value, expected) {
+        (Some(value), Some(expected)) => {
+            let version = expected.checked_add(1).ok_or("its row has the highest version")?;
+            (Change::Update { value, expected, version, due_ms }, Some(version))
+        }
+        (Some(value), None) => {
+            // So that a copy of a removed row is not taken for a copy of this one.
+            let version = rand::random_range(1..MAX_FIRST_VERSION);
+            (Change::Insert { value, version, due_ms }, Some(version))
+        }
+        (None, Some(expected)) => (Change::Delete { expected }, None),
+        // There is nothing to delete, unless another holder has added the row.
+        (None, None) => return load_version().await?.map_or(Ok(None), |_| Err(CONFLICT.into())),
+    };
+    match holder.source.store().save(key, change).await? {
+        SaveOutcome::Conflict => Err(CONFLICT.into()),
+        SaveOutcome::Saved => Ok(version),
+    }
+}
+
+/// It leaves a column of 32 bits room for a billion saves.
+const MAX_FIRST_VERSION: i64 = 1 << 30;
+const CONFLICT: &str = "its row has changed since it was loaded, so it is loaded again";
 const CANCELLED: &str = "its holder leaves, and the store has not answered in time";
-const TIMED_OUT: &str = "the store has not answered in time";
 /// The inherited values that are saved at a time. The others wait, unless a call needs them.
 const MAX_INHERITED_SAVES: usize = 64;
 const MIN_PASS_INTERVAL: Duration = Duration::from_millis(250);
 /// They take half a minute. Then the value goes to the program as a duplicate, since the store may refuse it for good.
 const MAX_INHERITED_ATTEMPTS: u32 = 12;
 const INHERITED_RETRY: Retry = doubling(Duration::from_millis(100), Duration::from_secs(5));
-/// The time between two looks for idle keys.
-const MIN_EVICT_INTERVAL: Duration = Duration::from_millis(50);
-const MAX_EVICT_INTERVAL: Duration = Duration::from_secs(5);

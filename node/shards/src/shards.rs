@@ -11,21 +11,21 @@ use rumormill_protocol::{Call, CallError, ItemSender, Protocol, ServeError, Stre
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    calls,
+    calls::{self, Usage},
     client::{ShardCall, ShardClient, ShardStreamCall, protocol_name},
     driver::Hosted,
     entry::{Entry, Visit},
     error::ShardsError,
     event::{Event, Stats},
     holder::{BoxError, Holder},
-    leftovers,
+    janitor, leftovers,
     queue::MAX_CALLS,
-    saves,
     streams::{self, MAX_STREAMS},
     timers::{self, Timers},
 };
 
-/// The keys of a placement, each with a value of type `T` in the memory of one member. `node.shards` returns it.
+/// The keys of a placement, each with a value of type `T` in the memory of one member. `node.shards` and
+/// `node.stored_shards` return it.
 ///
 /// The values move with their keys when members join, drain and leave. They are encoded with the default codec for
 /// that, so `T` can gain a field with `#[serde(default)]` in a rolling upgrade.
@@ -58,22 +58,6 @@ where
     type Future = R;
 }
 
-/// An async function or closure that writes a key to a store, or deletes it for `None`. It is cloned for each save.
-pub trait Save<'a, T: 'a>:
-    FnOnce(String, Option<&'a mut T>) -> <Self as Save<'a, T>>::Future
-{
-    /// What it returns.
-    type Future: Future<Output = Result<(), BoxError>> + Send;
-}
-
-impl<'a, T: 'a, F, R> Save<'a, T> for F
-where
-    F: FnOnce(String, Option<&'a mut T>) -> R,
-    R: Future<Output = Result<(), BoxError>> + Send,
-{
-    type Future = R;
-}
-
 /// An async function or closure of `&mut T` and a request, whose future is `Send`.
 pub trait Handler<'a, T: 'a, C: Call>:
     FnOnce(&'a mut T, C) -> <Self as Handler<'a, T, C>>::Future
@@ -94,11 +78,11 @@ impl<T: Value> Shards<T> {
     /// Serves the calls of type `C`. The handler runs at the member that holds the key, for one call of a key at a
     /// time, and for different keys at once. It is cloned for each call.
     ///
-    /// The future of a handler is dropped 5 s after the deadline of its call. What it has changed until then, or
-    /// until a panic, stays, and a warning names the key. A call that the queue of its key would make late fails
-    /// with `Busy`.
+    /// The future of a handler is dropped 5 s after the deadline of its call. If that happens, or if it panics, a
+    /// warning names the key. With a store, its changes are then dropped, and without one they stay. A call that the
+    /// queue of its key would make late fails with `Busy`.
     ///
-    /// Each call counts as a change for [`save`](Self::save). Serve those that only read with
+    /// Each call counts as a change, which a [store](crate::Store) has to save. Serve those that only read with
     /// [`serve_entry`](Self::serve_entry).
     ///
     /// A partition moves only when its handlers have ended. So a handler that calls a key of its own partition during
@@ -111,7 +95,7 @@ impl<T: Value> Shards<T> {
         C: Call,
         F: for<'a> Handler<'a, T, C> + Clone + Send + Sync + 'static,
     {
-        self.serve_entry(async move |mut entry: Entry<T>, request: C| {
+        self.serve_for(Usage::Write, async move |mut entry: Entry<T>, request: C| {
             handler(&mut entry, request).await
         })
     }
@@ -136,10 +120,19 @@ impl<T: Value> Shards<T> {
         F: FnOnce(Entry<T>, C) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
     {
+        self.serve_for(Usage::Read, handler)
+    }
+
+    fn serve_for<C, F, R>(&self, usage: Usage, handler: F) -> Result<(), ServeError>
+    where
+        C: Call,
+        F: FnOnce(Entry<T>, C) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<C::Reply, C::Error>> + Send + 'static,
+    {
         let name = protocol_name(C::NAME, &self.holder.name);
         let state = (self.holder.clone(), handler);
-        let protocol = Protocol::bytes(&name, state, |(holder, handler), caller, request| {
-            calls::handle(holder, handler, caller, request)
+        let protocol = Protocol::bytes(&name, state, move |(holder, handler), caller, request| {
+            calls::handle(holder, handler, usage, caller, request)
         });
         self.holder.protocols.serve(protocol.concurrency(MAX_CALLS).compression(C::COMPRESSION))
     }
@@ -191,6 +184,8 @@ impl<T: Value> Shards<T> {
     /// to clear or move the time, or remove the key. If it does not, or if its change cannot be saved, it runs again after
     /// a back-off of up to 10 s. A key with a timer is not evicted.
     ///
+    /// A store keeps the time with the value, so the timer fires even after a crash.
+    ///
     /// ```
     /// # #[derive(serde::Serialize, serde::Deserialize)] struct Session { expires: Option<std::time::SystemTime> }
     /// # fn example(sessions: rumormill::Shards<Session>) -> Result<(), Box<dyn std::error::Error>> {
@@ -219,6 +214,9 @@ impl<T: Value> Shards<T> {
         (0..holder.partitions).for_each(|partition| table.schedule_all(partition));
         drop(table);
         holder.clone().spawn(boxed(timers::run(holder.clone())));
+        if holder.has_store() {
+            holder.clone().spawn(boxed(janitor::run(holder.clone())));
+        }
         Ok(())
     }
 
@@ -236,40 +234,32 @@ impl<T: Value> Shards<T> {
         self.client.call(key, request)
     }
 
-    /// Sets how a key is written to the store from which `load` reads. Call it before `serve`.
+    /// Sets the function that runs after each successful save of a value, before the replies to its calls. Notify
+    /// watchers here, so that none sees a change that is rolled back. It should not block.
     ///
-    /// It runs before the reply to each call that has changed the key, and gets `None` for a removal. The calls that
-    /// are queued meanwhile share the next save. It may change the value, for example to raise a version.
-    ///
-    /// If it fails, panics or takes a minute, the calls that wait for it fail with
-    /// [`NotSaved`](rumormill_protocol::ErrorKind::NotSaved), and the key is loaded again.
+    /// It runs at most once for a save, and not if the holder crashes first. So give an effect that must happen to a
+    /// [timer](Self::timer). It runs neither for a removal, nor without a store. What it changes in the value causes no
+    /// further save.
     ///
     /// ```
-    /// # #[derive(Clone)] struct Database;
-    /// # impl Database {
-    /// #     async fn put(&self, _: String, _: Option<&mut u64>) -> Result<(), Box<dyn std::error::Error + Send + Sync>> { Ok(()) }
-    /// # }
-    /// # fn example(counters: rumormill::Shards<u64>, database: Database) {
-    /// counters.save(async move |key, counter| database.put(key, counter).await);
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Room { price: u64, #[serde(skip)] prices: tokio::sync::watch::Sender<u64> }
+    /// # fn example(rooms: rumormill::Shards<Room>) {
+    /// rooms.on_saved(|_key, room| _ = room.prices.send_replace(room.price));
     /// # }
     /// ```
-    pub fn save<F>(&self, save: F)
-    where
-        // The first bound lets a closure leave out the types of its arguments, and the second makes its future `Send`.
-        F: AsyncFnOnce(String, Option<&mut T>) -> Result<(), BoxError>,
-        F: for<'a> Save<'a, T> + Clone + Send + Sync + 'static,
-    {
-        self.holder.table.lock().save = Some(saves::erase(save));
-        self.holder.inherits.notify_one();
+    pub fn on_saved(&self, on_saved: impl Fn(&str, &mut T) + Send + Sync + 'static) {
+        *self.holder.on_saved.write() = Some(Arc::new(on_saved));
     }
 
     /// Drops each key from memory that has had no call for so long, once it is saved. Its next call loads it again.
-    /// Without [`save`](Self::save), its changes end with it. A key with a timer or an open stream stays.
+    /// Without a store, its changes end with it. A key with a timer or an open stream stays.
     pub fn evict_after(&self, idle_time: Duration) {
         self.holder.evict_after.send_replace(Some(idle_time));
     }
 
-    /// Returns the keys that this member holds. A visit does not keep them from being evicted.
+    /// Returns the keys that this member has in memory. A visit does not keep them from being evicted. It asks no store,
+    /// so it lacks the stored keys that have not been called since they moved here.
     ///
     /// ```
     /// # async fn example(carts: rumormill::shards::Shards<Vec<String>>) {
@@ -286,8 +276,8 @@ impl<T: Value> Shards<T> {
     }
 
     /// Sets how a second copy of a key is added to this member's, as after a split. Without it, the copy that was
-    /// loaded later wins unless it was only read, and the other one is reported as [`Event::Duplicate`]. With
-    /// [`save`](Self::save), the store decides instead.
+    /// loaded later wins unless it was only read, and the other one is reported as [`Event::Duplicate`]. With a
+    /// store, the row decides instead.
     pub fn merge(&self, merge: impl Fn(&mut T, T) + Send + Sync + 'static) {
         *self.holder.merge.write() = Some(Arc::new(merge));
     }
@@ -302,8 +292,8 @@ impl<T: Value> Shards<T> {
     /// if all members leave together, if the deadline of the leave is too short, or if a value cannot be encoded or
     /// decoded. It returns each key once.
     ///
-    /// A key whose hand-over was cut off is among them, although the other member may have it, too. Keys that are
-    /// [saved](Self::save) are not, and neither is one whose [`Entry`] the program still has.
+    /// A key whose hand-over was cut off is among them, although the other member may have it, too. Keys that a
+    /// store has are not, and neither is one whose [`Entry`] the program still has.
     ///
     /// Call it in a hook of `before_leave`. No other member loads these keys until the hooks have ended, and the
     /// hand-over leaves a quarter of their time to such a hook.

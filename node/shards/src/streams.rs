@@ -11,7 +11,7 @@ use tokio::{task::coop::unconstrained, time::timeout};
 use tracing::{debug, warn};
 
 use crate::{
-    calls::{Request, acquire},
+    calls::{Request, Usage, acquire},
     entry::Entry,
     handling::{Grace, Handling},
     holder::Holder,
@@ -34,7 +34,7 @@ where
     R: Future<Output = Result<(), CallError<C::Error>>> + Send + 'static,
 {
     let codec = C::CODEC.with_max_depth(C::MAX_CODEC_DEPTH);
-    let request = Request { name: C::NAME, codec, caller, bytes: &call, needs_saved_value: true };
+    let request = Request { name: C::NAME, codec, caller, bytes: &call, usage: Usage::Stream };
     // Boxed, since the future of a stream lives much longer than it waits for its key.
     let (mut entry, saved, request) = match Box::pin(acquire(&holder, request)).await {
         Ok(acquired) => acquired,

@@ -2,11 +2,12 @@
 //!
 //! The time is evaluated whenever a user of the key ends its turn, and when a key arrives. So a timer is saved and moved
 //! with its value, and fires once because only the holder runs handlers. A key whose value may differ from the store is
-//! due at once, and is loaded again before its time is believed.
+//! due at once, and is loaded again before its time is believed. The janitor finds the timers that no holder knows of.
 
 use std::{
     collections::BTreeSet,
     future::pending,
+    mem::replace,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -21,12 +22,13 @@ use tokio::{
 };
 
 use crate::{
+    checks,
     entry::Entry,
     handling::{Grace, Handling},
     holder::{BoxError, Holder, Table, without_panic},
     key::{Cell, Found, Lease, State},
     key_state::{Attempt, User},
-    saves,
+    loads,
     shards::Value,
     tokens::Access,
 };
@@ -105,7 +107,7 @@ impl<T> Table<T> {
     /// Evaluates the timer of a key. If the key is in use, its user does that at the end of its turn.
     pub(crate) fn schedule(&mut self, partition: u32, cell: &Cell<T>, state: &mut State<T>) {
         let Some(timers) = self.timers.as_mut().filter(|_| !cell.turn.is_closed()) else { return };
-        let has_store = self.save.is_some();
+        let has_store = self.has_store;
         let era = self.partitions[partition as usize].era;
         let time = state.value().and_then(|value| timers.time_of(value));
         timers.update(partition, &cell.key, state, |state| state.schedule(time, era, has_store));
@@ -128,7 +130,16 @@ impl<T> Table<T> {
     }
 
     pub(crate) fn has_timer(&self, value: &T) -> bool {
-        self.timers.as_ref().is_some_and(|timers| timers.time_of(value).is_some())
+        self.time_of(value).is_some()
+    }
+
+    pub(crate) fn time_of(&self, value: &T) -> Option<u64> {
+        self.timers.as_ref()?.time_of(value)
+    }
+
+    /// Returns the time that the store keeps with a value. It is positive, so that the first page of rows has it.
+    pub(crate) fn due_ms(&self, value: &T) -> Option<i64> {
+        self.time_of(value).map(|nanos| (nanos / 1_000_000).max(1) as i64)
     }
 
     pub(crate) fn schedule_all(&mut self, partition: u32) {
@@ -139,12 +150,12 @@ impl<T> Table<T> {
         }
     }
 
-    /// Has a key loaded without a call, since it may have a timer and its value has not come along.
-    pub(crate) fn load_for_timer(&mut self, partition: u32, key: &str) {
-        if self.timers.is_some() && self.save.is_some() && self.tokens.is_held(partition) {
+    /// Has a key loaded at a time without a call, since it may have a timer and its value has not come along.
+    pub(crate) fn load_for_timer(&mut self, partition: u32, key: &str, at: u64) {
+        if self.timers.is_some() && self.has_store && self.tokens.is_held(partition) {
             let cell = self.cell(partition, key);
             let state = &mut cell.lock().state;
-            state.expect_timer();
+            state.expect_timer(at);
             self.schedule(partition, &cell, state);
         }
     }
@@ -237,18 +248,24 @@ async fn fire<T: Value>(
     let cell = lease.cell.clone();
     let warn_of_repetition =
         |why: &str| holder.warn_of_key(&cell.key, "a timer is tried again", why);
-    let has_store = loop {
+    let mut is_checked = false;
+    loop {
         let found = match lease.enter(Instant::now()) {
             Found::Moved => return None,
-            Found::Value { has_store, .. } => break has_store,
+            // The handler may have an effect outside the value, which another holder has cancelled.
+            Found::Value { needs_check: true, .. } if !replace(&mut is_checked, true) => {
+                checks::before_read(&lease, Duration::MAX).await;
+                continue;
+            }
+            Found::Value { .. } => break,
             // A call that was queued earlier has removed the key.
             Found::Nothing if !cell.lock().state.has_timer() => return None,
             found => found,
         };
         holder.table.lock().update_timer(&lease, |state, _| state.load_for_timer());
         let report = |error: &BoxError| warn_of_repetition(&with_causes(&**error));
-        lease = saves::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
-    };
+        lease = loads::prepare(lease, found, Duration::ZERO).await.inspect_err(report).ok()??;
+    }
     let (attempt, handler, storing) = {
         let mut table = holder.table.lock();
         let now = holder.clock.unix_nanos();
@@ -263,8 +280,8 @@ async fn fire<T: Value>(
     if attempt == Attempt::Repeated {
         warn_of_repetition("its handler has not changed the time, or that was not saved");
     }
-    let (entry, saved) = Entry::new(lease, has_store, User::Timer, None, Instant::now());
-    store_permit.take_if(|_| !has_store);
+    let (entry, saved) = Entry::new(lease, User::Timer, None, Instant::now());
+    store_permit.take_if(|_| !holder.has_store());
     let running = holder.timer_handlers.try_acquire();
     let mut handling = Box::pin(Handling::new(&holder, entry, Grace::None, &*handler).finish());
     if timeout(QUICK_HANDLER, &mut handling).await.is_err() {

@@ -5,6 +5,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     history::{History, Origin},
+    store::DueKey,
     tokens::{Answer, OfferId, Question},
 };
 
@@ -273,6 +274,19 @@ pub(crate) fn decode_answer(mut rest: &[u8]) -> Option<Answer> {
     Some(Answer { generations, held: get_list(&mut rest)?, pending: get_list(&mut rest)? })
 }
 
+pub(crate) fn encode_wake(row: &DueKey) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    put_bytes(&mut bytes, row.key.as_bytes());
+    bytes.put_i64(row.due_ms);
+    bytes.put_i64(row.version);
+    bytes
+}
+
+pub(crate) fn decode_wake(mut rest: &[u8]) -> Option<DueKey> {
+    let key = get_text(&mut rest)?.into();
+    Some(DueKey { key, due_ms: rest.try_get_i64().ok()?, version: rest.try_get_i64().ok()? })
+}
+
 /// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
 #[doc(hidden)] // For the fuzzer.
 pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
@@ -297,6 +311,7 @@ pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
         Status::decode(input).map(|(status, body)| status.with_body(body).into()),
         decode_question(input).map(|(count, question)| encode_question(count, &question)),
         decode_answer(input).map(|answer| encode_answer(&answer)),
+        decode_wake(input).map(|row| encode_wake(&row)),
     ];
     all.into_iter().flatten().collect()
 }
@@ -354,6 +369,7 @@ mod tests {
             ("shard taken of version 2", Version::V2.encode_taken(&taken)),
             ("shard question", encode_question(64, &question)),
             ("shard answer", encode_answer(&answer)),
+            ("shard wake", encode_wake(&DueKey { key: "k".into(), due_ms: 2, version: 3 })),
         ] {
             assert!(recode(&bytes).contains(&bytes), "{name}");
             let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));

@@ -448,9 +448,11 @@ async fn a_source_raises_an_alert_if_it_keeps_failing() {
 #[tokio::test(start_paused = true)]
 async fn shards_raise_alerts_for_a_crash_and_for_failing_saves_but_not_for_a_leave() {
     let mut fleet = Fleet::of(&["a", "b", "c"]).await;
+    let store = rumormill::testing::MemoryStore::default();
+    store.set_fault(Some(rumormill::testing::StoreFault::WritesLate(SECOND)));
     let hold = |host| {
         let placement = rumormill::Placement::new("counters").partitions(1);
-        fleet.node(host).shards::<u8>(placement, async |_key| Ok(0)).unwrap()
+        fleet.node(host).stored_shards::<u8>(placement, store.clone()).unwrap()
     };
     let [counters, ..] = ["a", "b", "c"].map(hold);
     #[derive(serde::Serialize, serde::Deserialize)]
@@ -461,7 +463,6 @@ async fn shards_raise_alerts_for_a_crash_and_for_failing_saves_but_not_for_a_lea
         type Error = rumormill::Never;
     }
     counters.serve(async |_: &mut u8, Touch| Ok(())).unwrap();
-    counters.save(async |_key, _counter| Err("the database is down".into()));
     fleet.pass(60).await;
     fleet.leave("b").await;
     fleet.start("b", |builder| builder).await;

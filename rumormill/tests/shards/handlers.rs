@@ -3,7 +3,7 @@
 use std::{future::pending, time::SystemTime};
 
 use super::*;
-use crate::shards::rooms::{Arm, Room, World};
+use crate::shards::rooms::{Arm, Room, Watch, World};
 
 /// Appends 1, waits so many seconds, and appends 2. It panics in place of a wait of 0 s.
 #[derive(Serialize, Deserialize)]
@@ -44,7 +44,7 @@ async fn a_writer_gets_five_seconds_beyond_its_deadline_and_a_reader_none() {
         let warnings = Warnings::capture();
         rooms.call("k", Transfer(5)).timeout(SECOND).await.unwrap_err();
         assert_eq!(rooms.call("k", Ask::Read).await, Ok(vec![1, 2]));
-        assert!(!has_store || world.facts().rows["k"].1 == [1, 2]);
+        assert!(!has_store || world.row("k").numbers == [1, 2]);
 
         let began = Instant::now();
         rooms.call("k", Ask::Wait(5)).timeout(SECOND).await.unwrap_err();
@@ -78,7 +78,7 @@ async fn an_overdue_timer_runs_before_the_calls_that_load_its_key_and_they_keep_
             room.numbers.push(0);
         };
         rooms.timer(|room| room.due, close).unwrap();
-        world.facts().rows.insert("k".into(), (Some(SystemTime::UNIX_EPOCH), Vec::new()));
+        world.write("k", None, |room| room.due = Some(SystemTime::UNIX_EPOCH)).await;
         let bids: JoinSet<_> = (1..4).map(|bid| rooms.call("k", Push(bid)).into_future()).collect();
         assert!(bids.join_all().await.iter().all(Result::is_ok));
         assert_eq!(rooms.call("k", Ask::Read).await, Ok(vec![0, 1, 2, 3]));
@@ -156,7 +156,30 @@ async fn a_timer_that_clears_its_time_and_then_hangs_is_not_cancelled_in_silence
     rooms.timer(|room| room.due, hang).unwrap();
     rooms.call("k/7", Arm(0)).await.unwrap();
     wait(300 * SECOND).await;
-    assert_eq!(warnings.find(&["cancelled", "k/7"]).len(), 1, "{:?}", warnings.all());
+    assert!(!warnings.find(&["cancelled", "k/7"]).is_empty(), "{:?}", warnings.all());
+    // Its change was not saved, so it has begun again after each minute.
+    assert_eq!(rooms.stats().fired_timers, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_a_change_is_not_saved_and_fails_the_other_calls_of_its_round() {
+    for seconds in [0, 60] {
+        let world = World::with_store(true);
+        let (_node, rooms) = holder(&world).await;
+        rooms.call("k", Push(7)).await.unwrap();
+        let mut items = rooms.call_stream("k", Watch(1)).await.unwrap();
+        // The next two calls are queued behind this one, so they share a round.
+        let _first = tokio::spawn(rooms.call("k", Ask::Wait(1)).into_future());
+        let push = tokio::spawn(rooms.call("k", Push(8)).timeout(99 * SECOND).into_future());
+        wait(SECOND / 10).await;
+        rooms.call("k", Transfer(seconds)).await.unwrap_err();
+        let error = push.await.unwrap().unwrap_err();
+        assert_eq!(error.kind(), Some(ErrorKind::NotSaved));
+        assert!(error.to_string().contains("'transfer/1' has not finished"), "{error}");
+        assert_eq!(items.next().await.unwrap().unwrap_err().kind(), Some(ErrorKind::Moved));
+        assert_eq!(rooms.call("k", Push(9)).await, Ok(2));
+        assert_eq!(world.row("k").numbers, [7, 9]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -43,7 +43,7 @@ pub(super) struct World(Arc<Mutex<Facts>>);
 #[derive(Default)]
 pub(super) struct Facts {
     pub(super) has_store: bool,
-    pub(super) rows: BTreeMap<String, (Option<SystemTime>, Vec<u64>)>,
+    pub(super) rows: MemoryStore,
     pub(super) handler_time: Duration,
     pub(super) fails_loads: bool,
     pub(super) fails_saves: bool,
@@ -53,6 +53,8 @@ pub(super) struct Facts {
     /// The store writes one row at a time.
     pub(super) connection: Option<Arc<tokio::sync::Mutex<()>>>,
     pub(super) loads: usize,
+    /// The pages of overdue rows that were asked for.
+    pub(super) pages: usize,
     /// How late each run of a key's timer was.
     pub(super) fired: BTreeMap<String, Vec<Duration>>,
 }
@@ -64,6 +66,26 @@ impl World {
 
     pub(super) fn facts(&self) -> impl std::ops::DerefMut<Target = Facts> {
         self.0.lock()
+    }
+
+    pub(super) fn rows(&self) -> MemoryStore {
+        self.facts().rows.clone()
+    }
+
+    pub(super) fn row(&self, key: &str) -> Room {
+        self.rows().get(key).unwrap_or_default()
+    }
+
+    /// Writes a row as another program would, with this time in its column.
+    pub(super) async fn write(&self, key: &str, due_ms: Option<i64>, edit: impl FnOnce(&mut Room)) {
+        let (mut room, version): (Room, _) = self.rows().load(key).await.unwrap();
+        edit(&mut room);
+        let value = &mut room;
+        let change = match version {
+            None => Change::Insert { value, version: 1, due_ms },
+            Some(expected) => Change::Update { value, expected, version: expected + 1, due_ms },
+        };
+        assert_eq!(self.rows().save(key, change).await.unwrap(), SaveOutcome::Saved);
     }
 
     pub(super) fn runs(&self, key: &str) -> usize {
@@ -89,18 +111,13 @@ impl World {
 
     pub(super) fn hold_without_timer(&self, node: &Node, placement: Placement) -> Shards<Room> {
         let world = self.clone();
-        let load = async move |key| {
-            let mut facts = world.facts();
-            facts.loads += 1;
-            let (due, numbers) = facts.rows.get(&key).cloned().unwrap_or_default();
-            let room = Room { due, numbers, ..Room::default() };
-            if facts.fails_loads { Err("the store is down".into()) } else { Ok(room) }
+        let (clock, has_store) = (node.clock(), self.facts().has_store);
+        let rooms = if has_store {
+            node.stored_shards(placement, world).unwrap()
+        } else {
+            node.shards(placement, async move |key: String| Ok(world.load(&key).await?.0)).unwrap()
         };
-        let rooms = node.shards(placement, load).unwrap();
-        let (world, clock, has_store) = (self.clone(), node.clock(), self.facts().has_store);
-        if has_store {
-            rooms.save(async move |key, room| Ok(world.save(key, room).await?));
-        }
+        rooms.on_saved(|_key, room| drop(room.feed.send_replace(room.numbers.clone())));
         let arm = async move |room: &mut Room, Arm(ms)| {
             room.due = Some(clock.system_time() + Duration::from_millis(ms));
             Ok(())
@@ -126,24 +143,34 @@ impl World {
         rooms.serve_stream(send_numbers).unwrap();
         rooms
     }
+}
 
-    async fn save(&self, key: String, room: Option<&mut Room>) -> Result<(), &'static str> {
+impl shards::Store<Room> for World {
+    async fn load(&self, key: &str) -> Result<(Room, Option<i64>), StoreError> {
+        self.facts().loads += 1;
+        if self.facts().fails_loads {
+            return Err("the store is down".into());
+        }
+        self.rows().load(key).await
+    }
+
+    async fn save(&self, key: &str, change: Change<'_, Room>) -> Result<SaveOutcome, StoreError> {
         let (time, connection) = {
             let facts = self.facts();
             (facts.save_time, facts.connection.clone().unwrap_or_default())
         };
         let _connection = connection.lock().await;
         wait(time).await;
-        let mut facts = self.facts();
-        if facts.fails_saves {
-            return Err("the store is down");
+        if self.facts().fails_saves {
+            return Err("the store is down".into());
         }
-        facts.rows.remove(&key);
-        if let Some(room) = room {
-            facts.rows.insert(key, (room.due, room.numbers.clone()));
-            room.feed.send_replace(room.numbers.clone());
-        }
-        if facts.loses_replies { Err("the reply is lost") } else { Ok(()) }
+        let outcome = self.rows().save(key, change).await?;
+        if self.facts().loses_replies { Err("the reply is lost".into()) } else { Ok(outcome) }
+    }
+
+    async fn due(&self, page: &DuePage) -> Result<Vec<DueKey>, StoreError> {
+        self.facts().pages += 1;
+        shards::Store::<Room>::due(&self.rows(), page).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! `save` and `evict_after`, and `remaining` for programs without them.
+//! Saves and `evict_after`, and `remaining` for programs without a store.
 
 use super::*;
 use crate::shards::store::{Fault, Row, Store};
@@ -103,7 +103,7 @@ async fn a_failed_save_fails_its_whole_round_and_the_key_is_loaded_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_moves_only_after_its_save_and_is_not_loaded_or_saved_again() {
+async fn a_key_moves_only_after_its_save_and_is_not_saved_again() {
     let (mut cluster, store, rows) = holder().await;
     rows.call("k", Ask::Read).await.unwrap();
     store.0.lock().delay = 5 * SECOND;
@@ -112,7 +112,84 @@ async fn a_key_moves_only_after_its_save_and_is_not_loaded_or_saved_again() {
     cluster.leave("a").await;
     assert_eq!((push.await.unwrap(), heir.call("k", Ask::Read).await), (Ok(1), Ok(vec![1])));
     let database = store.0.lock();
-    assert_eq!((database.loads, database.saves), (1, 1));
+    assert_eq!((database.loads, database.saves), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_reads_the_row_and_not_the_value_that_it_was_handed() {
+    /// A later version of `Row`, for a column that the rows have had all along.
+    #[derive(Default, Serialize, Deserialize)]
+    struct Account {
+        numbers: Vec<u64>,
+        #[serde(default)]
+        credit: u64,
+    }
+    let (mut cluster, store, old) = holder().await;
+    let rows = store.0.lock().rows.clone();
+    let value = &mut Account { numbers: Vec::new(), credit: 100 };
+    rows.save("k", Change::Insert { value, version: 1, due_ms: None }).await.unwrap();
+    old.call("k", Ask::Read).await.unwrap();
+    let node = cluster.start("b").await.unwrap();
+    let new = node.stored_shards::<Account>(placement(), rows.clone()).unwrap();
+    new.serve(async |account: &mut Account, Push(_)| Ok(account.credit as usize)).unwrap();
+    cluster.leave("a").await;
+    assert_eq!(new.call("k", Push(1)).await, Ok(100));
+    assert_eq!(rows.get::<Account>("k").unwrap().credit, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_copy_neither_replaces_nor_removes_a_newer_row() {
+    let (_cluster, store, rows) = holder().await;
+    let other = store.hold(&Cluster::new(seed(2)).start("other").await.unwrap(), placement());
+    for (ask, key) in [(Ask::Wait(0), "change"), (Ask::Remove, "removal")] {
+        rows.call(key, Push(1)).await.unwrap();
+        other.call(key, Push(2)).await.unwrap();
+        assert_eq!(rows.call(key, ask).await.unwrap_err().kind(), Some(ErrorKind::NotSaved));
+        assert_eq!(rows.call(key, Ask::Read).await, Ok(vec![1, 2]));
+    }
+    for (ask, key) in [(Ask::Wait(0), "first change"), (Ask::Remove, "removal without a row")] {
+        rows.call(key, Ask::Read).await.unwrap();
+        other.call(key, Push(2)).await.unwrap();
+        assert_eq!(rows.call(key, ask).await.unwrap_err().kind(), Some(ErrorKind::NotSaved));
+        assert_eq!(store.numbers(key), [2]);
+    }
+    rows.call("recreated", Push(1)).await.unwrap();
+    other.call("recreated", Ask::Remove).await.unwrap();
+    other.call("recreated", Push(2)).await.unwrap();
+    rows.call("recreated", Push(3)).await.unwrap_err();
+    assert_eq!(store.numbers("recreated"), [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_saved_runs_before_the_replies_and_only_for_values_that_are_stored() {
+    let (_cluster, store, rows) = holder().await;
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let sink = seen.clone();
+    rows.on_saved(move |key, row| {
+        sink.lock().push(format!("{key} {:?}", row.numbers));
+        assert!(row.numbers.len() < 2, "a panic does not undo the save");
+    });
+    rows.call("k", Push(1)).await.unwrap();
+    assert_eq!(*seen.lock(), ["k [1]"]);
+    store.0.lock().fault = Some(Fault::Fails);
+    rows.call("k", Push(2)).await.unwrap_err();
+    store.0.lock().fault = None;
+    rows.call("k", Push(3)).await.unwrap();
+    rows.call("k", Ask::Read).await.unwrap();
+    assert_eq!(rows.call("k", Ask::Remove).await, Ok(vec![1, 3]));
+    assert_eq!(*seen.lock(), ["k [1]", "k [1, 3]"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_of_a_holder_without_a_store_is_saved_over_its_row() {
+    let (mut cluster, store, rows) = holder().await;
+    rows.call("k", Push(1)).await.unwrap();
+    let old = store.hold_without_save(&cluster.start("old").await.unwrap(), placement());
+    cluster.leave("a").await;
+    old.call("k", Push(2)).await.unwrap();
+    store.hold(&cluster.start("new").await.unwrap(), placement());
+    cluster.leave("old").await;
+    assert_eq!(store.numbers("k"), [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,12 +1,9 @@
-//! A database with a version in each row, and holders in front of it.
-
-use std::error::Error;
+//! A store that counts its requests, and holders in front of it.
 
 use super::*;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Row {
-    version: u64,
     pub(super) numbers: Vec<u64>,
 }
 
@@ -15,7 +12,7 @@ pub(super) struct Store(pub(super) Arc<Mutex<Database>>);
 
 #[derive(Default)]
 pub(super) struct Database {
-    rows: BTreeMap<String, Row>,
+    pub(super) rows: MemoryStore,
     pub(super) loads: usize,
     pub(super) saves: usize,
     /// How long a load and a save take.
@@ -33,19 +30,18 @@ pub(super) enum Fault {
     Panics,
 }
 
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
-
 impl Store {
     pub(super) fn hold(&self, node: &Node, placement: Placement) -> Shards<Row> {
-        let rows = self.hold_without_save(node, placement);
-        let store = self.clone();
-        rows.save(async move |key, row| store.put(key, row).await);
-        rows
+        Self::serve(node.stored_shards(placement, self.clone()).unwrap())
     }
 
     pub(super) fn hold_without_save(&self, node: &Node, placement: Placement) -> Shards<Row> {
         let store = self.clone();
-        let rows = node.shards(placement, async move |key| store.get(key).await).unwrap();
+        let load = async move |key: String| Ok(store.load(&key).await?.0);
+        Self::serve(node.shards(placement, load).unwrap())
+    }
+
+    fn serve(rows: Shards<Row>) -> Shards<Row> {
         let push = async |row: &mut Row, Push(number)| {
             row.numbers.push(number);
             Ok(row.numbers.len())
@@ -66,54 +62,44 @@ impl Store {
     }
 
     pub(super) fn numbers(&self, key: &str) -> Vec<u64> {
-        self.0.lock().rows.get(key).map(|row| row.numbers.clone()).unwrap_or_default()
+        self.0.lock().rows.get::<Row>(key).unwrap_or_default().numbers
     }
+}
 
-    async fn get(&self, key: String) -> Outcome<Row> {
-        let (row, delay) = {
+impl shards::Store<Row> for Store {
+    async fn load(&self, key: &str) -> Result<(Row, Option<i64>), StoreError> {
+        let (rows, delay) = {
             let mut database = self.0.lock();
             database.loads += 1;
-            (database.rows.get(&key).cloned().unwrap_or_default(), database.delay)
+            (database.rows.clone(), database.delay)
         };
+        let row = rows.load(key).await;
         wait(delay).await;
-        Ok(row)
+        row
     }
 
-    async fn put(&self, key: String, row: Option<&mut Row>) -> Outcome<()> {
-        let (fault, delay) = {
+    async fn save(&self, key: &str, change: Change<'_, Row>) -> Result<SaveOutcome, StoreError> {
+        let (rows, fault, delay) = {
             let mut database = self.0.lock();
             database.saves += 1;
-            (database.fault, database.delay)
+            (database.rows.clone(), database.fault, database.delay)
         };
-        let row = row.map(|row| {
-            row.version += 1;
-            row.clone()
-        });
         wait(delay).await;
         match fault {
-            None => return self.write(key, row),
-            Some(Fault::Fails) => (),
+            None => rows.save(key, change).await,
+            Some(Fault::Fails) => Err("the database is down".into()),
             Some(Fault::ArrivesLate(time)) => {
-                let store = self.clone();
-                tokio::spawn(async move {
-                    wait(time).await;
-                    store.write(key, row)
-                });
+                rows.set_fault(Some(StoreFault::WritesLate(time)));
+                let saved = rows.save(key, change).await;
+                rows.set_fault(None);
+                saved
             }
             Some(Fault::Hangs) => std::future::pending().await,
             Some(Fault::Panics) => panic!("in save"),
         }
-        Err("the database is down".into())
     }
 
-    fn write(&self, key: String, row: Option<Row>) -> Outcome<()> {
-        let rows = &mut self.0.lock().rows;
-        let version = rows.get(&key).map_or(0, |row| row.version);
-        match row {
-            Some(row) if row.version != version + 1 => return Err("the row has changed".into()),
-            Some(row) => rows.insert(key, row),
-            None => rows.remove(&key),
-        };
-        Ok(())
+    async fn due(&self, _page: &DuePage) -> Result<Vec<DueKey>, StoreError> {
+        panic!("these rows have no timer")
     }
 }

@@ -6,7 +6,10 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rumormill::{NodeBuilder, Preset, testing::Transports};
 
 use super::*;
-use crate::shards::store::{Fault, Store};
+use crate::shards::{
+    rooms::{Arm, Watch, World},
+    store::Store,
+};
 
 /// Callers that push unique numbers.
 #[derive(Default)]
@@ -15,6 +18,10 @@ struct Load {
     next: Arc<Mutex<u64>>,
     /// Each acknowledged number with its key, and the length of the list that it has ended.
     acked: Arc<Mutex<Vec<(String, u64, usize)>>>,
+    /// The keys whose timers were acknowledged. No further call loads them.
+    armed: Arc<Mutex<Vec<String>>>,
+    /// The numbers that the watcher of each key has received.
+    watched: Arc<Mutex<BTreeMap<String, Vec<u64>>>>,
 }
 
 impl Load {
@@ -42,6 +49,35 @@ impl Load {
         });
     }
 
+    fn add_timers(&mut self, client: ShardClient) {
+        let armed = self.armed.clone();
+        self.callers.spawn(async move {
+            for number in 0.. {
+                let key = format!("timer/{number}");
+                let arm = client.call(&key, Arm(number * 7919 % 40_000)).timeout(SECOND);
+                if arm.await.is_ok() {
+                    armed.lock().push(key);
+                }
+                wait(SECOND / 2).await;
+            }
+        });
+    }
+
+    fn watch(&self, client: ShardClient, key: String) -> impl Future<Output = ()> + use<> {
+        let watched = self.watched.clone();
+        async move {
+            loop {
+                let seen = watched.lock().entry(key.clone()).or_default().len();
+                if let Ok(mut items) = client.call_stream(&key, Watch(seen)).await {
+                    while let Some(Ok(number)) = items.next().await {
+                        watched.lock().get_mut(&key).unwrap().push(number);
+                    }
+                }
+                wait(SECOND / 5).await;
+            }
+        }
+    }
+
     /// Checks that each acknowledged number is in its list once, and where its reply has said.
     #[track_caller]
     fn check(&self, list_of: impl Fn(&str) -> Vec<u64>, case: &str) {
@@ -58,34 +94,39 @@ fn lan(node: NodeBuilder) -> NodeBuilder {
     node.preset(Preset::Lan)
 }
 
-async fn start_holder(cluster: &mut Cluster, name: &str, store: &Store, load: &mut Load) {
+async fn start_holder(cluster: &mut Cluster, name: &str, world: &World, load: &mut Load) {
     let node = cluster.start_with(name, lan).await.unwrap();
-    store.hold(&node, placement()).evict_after(2 * SECOND);
+    world.hold(&node, placement()).evict_after(2 * SECOND);
     load.add_caller(&node, SECOND / 4);
 }
 
 #[tokio::test(start_paused = true)]
-async fn crashes_pauses_splits_and_failing_saves_lose_no_acknowledged_change() {
+async fn crashes_pauses_splits_and_failing_saves_lose_no_change_and_no_timer() {
     let factor: u64 = std::env::var("SEED_FACTOR").map_or(1, |factor| factor.parse().unwrap());
     for seed in (0..quick_or_full(1, 3) * factor).map(seed) {
         let mut rng = StdRng::seed_from_u64(seed);
         let transports = *[Transports::Stream, Transports::Both].choose(&mut rng).unwrap();
         let mut cluster = Cluster::new(seed).with_transports(transports);
-        let store = Store::default();
-        store.0.lock().delay = Duration::from_millis(rng.random_range(1..100));
+        let world = World::with_store(true);
+        world.facts().save_time = Duration::from_millis(rng.random_range(1..100));
         let mut load = Load::default();
         let caller = cluster.start_with("caller", lan).await.unwrap();
         load.add_caller(&caller, SECOND / 10);
+        let client = caller.shard_client(placement()).unwrap();
+        load.add_timers(client.clone());
+        let _watchers: JoinSet<_> =
+            keys().take(5).map(|key| load.watch(client.clone(), key)).collect();
         for name in HOLDERS {
-            start_holder(&mut cluster, name, &store, &mut load).await;
+            start_holder(&mut cluster, name, &world, &mut load).await;
         }
         for round in 0..12 {
             let name = *HOLDERS.choose(&mut rng).unwrap();
             let time = Duration::from_millis(rng.random_range(0..20_000));
-            let late = Fault::ArrivesLate(Duration::from_millis(rng.random_range(0..3000)));
-            store.0.lock().fault = Some(*[Fault::Fails, late].choose(&mut rng).unwrap());
+            let late = StoreFault::WritesLate(Duration::from_millis(rng.random_range(0..3000)));
+            let faults = [StoreFault::Fails, StoreFault::Stalls, late];
+            world.rows().set_fault(faults.choose(&mut rng).copied());
             wait(Duration::from_millis(rng.random_range(0..2000))).await;
-            store.0.lock().fault = None;
+            world.rows().set_fault(None);
             wait(Duration::from_millis(rng.random_range(0..2000))).await;
             let stopped = match round % 6 {
                 0 => {
@@ -118,18 +159,26 @@ async fn crashes_pauses_splits_and_failing_saves_lose_no_acknowledged_change() {
             wait(time).await;
             cluster.heal();
             for name in stopped {
-                start_holder(&mut cluster, name, &store, &mut load).await;
+                start_holder(&mut cluster, name, &world, &mut load).await;
             }
             cluster.resume(name);
         }
         cluster.converged().await;
         load.callers.shutdown().await;
-        wait(15 * SECOND).await;
+        // By then, each timer is due, and each copy has been compared with its row.
+        wait(75 * SECOND).await;
         assert!(load.acked.lock().len() > 500, "seed {seed}");
-        load.check(|key| store.numbers(key), &format!("seed {seed}"));
-        let client = caller.shard_client(placement()).unwrap();
+        let list_of = |key: &str| world.row(key).numbers;
+        load.check(list_of, &format!("seed {seed}"));
+        assert!(load.armed.lock().len() > 50, "seed {seed}");
+        for key in load.armed.lock().iter() {
+            assert!(world.runs(key) > 0 && world.row(key).due.is_none(), "seed {seed}: {key}");
+        }
+        for (key, numbers) in load.watched.lock().iter() {
+            assert_eq!(*numbers, list_of(key), "seed {seed}: the watcher of {key}");
+        }
         for key in keys().take(20) {
-            assert_eq!(client.call(&key, Ask::Read).await, Ok(store.numbers(&key)), "seed {seed}");
+            assert_eq!(client.call(&key, Ask::Read).await, Ok(list_of(&key)), "seed {seed}");
         }
     }
 }

@@ -51,7 +51,8 @@ async fn each_timer_fires_once_through_joins_drains_leaves_and_short_faults() {
         churn(&mut cluster, seed, size, hold).await;
         wait(20 * SECOND).await;
         let facts = world.facts();
-        assert_eq!((facts.fired.len(), facts.loads), (500, 500), "seed {seed}");
+        assert_eq!(facts.fired.len(), 500, "seed {seed}");
+        assert!(has_store || facts.loads == 500, "seed {seed}");
         for (key, runs) in &facts.fired {
             assert!(
                 matches!(runs[..], [late] if late < 10 * SECOND),
@@ -71,7 +72,7 @@ async fn a_timer_keeps_its_key_from_being_evicted() {
     assert_eq!(rooms.stats().keys, 1);
     wait(40 * SECOND).await;
     assert_eq!((world.runs("k"), rooms.stats().keys), (1, 0));
-    assert_eq!(world.facts().rows["k"].0, None);
+    assert_eq!(world.row("k").due, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,7 +88,7 @@ async fn a_timer_fires_again_with_a_back_off_until_its_change_is_saved() {
     world.facts().fails_saves = false;
     wait(60 * SECOND).await;
     assert_eq!((world.runs("k"), rooms.stats().timers), (runs + 1, 0));
-    assert_eq!(world.facts().rows["k"].0, None);
+    assert_eq!(world.row("k").due, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,7 +162,6 @@ async fn after_a_pause_a_holder_finds_the_times_that_a_crashed_one_has_saved() {
     for key in keys() {
         rooms.call(key, Arm(3_600_000)).await.unwrap();
     }
-    let held = rooms.stats().keys;
     let client = cluster.node("b").shard_client(placement()).unwrap();
     cluster.pause("a");
     wait(30 * SECOND).await;
@@ -171,26 +171,21 @@ async fn after_a_pause_a_holder_finds_the_times_that_a_crashed_one_has_saved() {
     cluster.crash("b").await;
     cluster.resume("a");
     wait(120 * SECOND).await;
-    assert!(held > 0);
-    assert_eq!(world.facts().fired.len(), held);
+    assert_eq!(keys().find(|key| world.runs(key) != 1), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leave_waits_for_a_successor_to_take_saved_timers_and_warns_without_one() {
-    let warnings = Warnings::capture();
+async fn a_leave_waits_for_a_successor_to_take_saved_timers() {
     let (mut cluster, world, rooms) = holder(true).await;
     let successor = cluster.start_with("b", lan).await.unwrap();
     rooms.call("first", Arm(20_000)).await.unwrap();
-    rooms.call("second", Arm(3_600_000)).await.unwrap();
     let late = async {
         wait(2 * SECOND).await;
         world.hold(&successor, placement())
     };
     tokio::join!(cluster.leave("a"), late);
     wait(30 * SECOND).await;
-    assert_eq!(world.runs("first"), 1);
-    cluster.leave("b").await;
-    assert_eq!(warnings.find(&["no member has taken these timers"]).len(), 1);
+    assert!(matches!(world.facts().fired["first"][..], [late] if late < SECOND / 10));
 }
 
 #[tokio::test(start_paused = true)]

@@ -141,7 +141,7 @@ groups:
           summary: "{{ $labels.instance }} has refused its new configuration."
           description: "It runs with the former one, since the new one is invalid or needs a restart. `rumormill reload --dry-run` and its log say what is wrong."
 
-      # With `save`, the store has the keys, and only the calls that were running have failed.
+      # A store has the keys, if there is one, and then only the calls that were running have failed.
       - alert: RumormillShardsLost
         expr: increase(rumormill_shard_losses_total[10m]) > 0
         labels:

@@ -5,7 +5,8 @@ use std::{error::Error, sync::Arc, time::Duration};
 use rumormill_gossip::Incidents;
 use rumormill_primitives::{sync::Mutex, task::boxed};
 use rumormill_shards::{
-    Hosted, Load, ShardClient, Shards, ShardsError, SingletonStats, Stats, Stop, Value,
+    Hosted, Load, ShardClient, Shards, ShardsError, SingletonStats, Source, Stats, Stop, Store,
+    Value,
 };
 use rumormill_state::Placement;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
@@ -21,8 +22,8 @@ pub(super) struct HeldShards(Mutex<Vec<(String, Arc<dyn Hosted>)>>);
 ///
 /// State in memory for each key, which moves with its owner. The module `shards` describes it.
 impl Node {
-    /// Makes this node a holder of the keys of a placement. `load` returns the value of a key that no member has: at its
-    /// first use, and after a loss. The candidates are the members that call this, and that the placement selects.
+    /// Makes this node a holder of the keys of a placement, whose values are only in memory. `load` returns the value of
+    /// a key that no member has: at its first use, and after a loss. The candidates are the members that call this, and that the placement selects.
     ///
     /// Unless `leave.deadline` is set, a leave of the node may take 25 s from now on.
     ///
@@ -39,13 +40,42 @@ impl Node {
         placement: Placement,
         load: impl Load<T>,
     ) -> Result<Shards<T>, ShardsError> {
+        self.hold(placement, Source::in_memory(load))
+    }
+
+    /// As [`shards`](Self::shards), for values that are also in a database. Each change is saved before its reply, so no
+    /// crash or network split loses an acknowledged change or a timer.
+    ///
+    /// The cargo features `postgres` and `sqlite` add ready stores to the module `shards`.
+    ///
+    /// ```
+    /// # async fn example(node: rumormill::Node, store: impl rumormill::shards::Store<u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let counters = node.stored_shards::<u64>(rumormill::Placement::new("counters"), store)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ShardsError`].
+    pub fn stored_shards<T: Value>(
+        &self,
+        placement: Placement,
+        store: impl Store<T>,
+    ) -> Result<Shards<T>, ShardsError> {
+        self.hold(placement, Source::stored(store))
+    }
+
+    fn hold<T: Value>(
+        &self,
+        placement: Placement,
+        source: Source<T>,
+    ) -> Result<Shards<T>, ShardsError> {
         if self.core().is_leaving() {
             return Err(ShardsError::Leaving);
         }
         let name = placement.name().to_owned();
         let core = self.core();
         let (shards, hosted, task) =
-            Shards::start(core.endpoint(), self.state(), self.protocols(), placement, load)?;
+            Shards::start(core.endpoint(), self.state(), self.protocols(), placement, source)?;
         let leaving = hosted.clone();
         let leave = async move |_node, deadline| Ok(leaving.leave(deadline).await?);
         self.before_leave(&format!("shards/{name}"), leave).map_err(|_| ShardsError::Leaving)?;

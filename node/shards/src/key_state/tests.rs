@@ -40,7 +40,7 @@ impl World {
         let mut rng = StdRng::seed_from_u64(seed);
         let inherited = Row { changes: [0].into(), due: Some(SECOND) };
         let (key, acked) = if rng.random() {
-            (KeyState::arrived(inherited, None, false, 0), [0].into())
+            (KeyState::arrived(inherited, None, 0), [0].into())
         } else {
             (KeyState::absent(), BTreeSet::new())
         };
@@ -150,6 +150,11 @@ impl World {
             row.due = [None, row.due, Some(self.now + SECOND)][self.rng.random_range(0..3)];
         }
         assert_eq!(self.key.current(loan).map(|loan| loan.is_writing), Some(is_writing));
+        if is_writing && self.has_store && !self.key.is_inherited() && self.rng.random_ratio(1, 10)
+        {
+            self.key.roll_back();
+            return;
+        }
         let kept = self.rng.random_ratio(9, 10).then_some(row);
         let changes = kept.as_ref().map(|row| row.changes.clone()).unwrap_or_default();
         let is_removed = kept.is_none();
@@ -189,7 +194,7 @@ impl World {
         }
         if has_succeeded {
             self.acked = row.changes;
-            self.key.end_save(SaveEnd::Saved(value));
+            self.key.end_save(SaveEnd::Saved { value, version: None, now: Instant::now() });
         } else if round.is_some() {
             self.key.end_save(SaveEnd::Failed { has_timer: row.due.is_some() });
         } else {
@@ -224,6 +229,39 @@ fn no_acknowledged_change_and_no_timer_is_lost_in_any_order_of_events() {
         repetitions += world.repetitions;
     }
     assert!(repetitions > 0);
+}
+
+#[test]
+fn only_a_check_of_the_present_version_makes_a_value_outdated() {
+    let now = Instant::now();
+    let checking = || {
+        let mut key = KeyState::<(), ()>::absent();
+        key.on_loaded((), None);
+        key.on_confirmed(Some(1), now);
+        assert!(!key.needs_check(now) && key.needs_check(now + CHECK_INTERVAL));
+        assert_eq!((key.begin_check(), key.begin_check()), (Some(Some(1)), None));
+        key
+    };
+    for (stored, is_outdated) in
+        [(Some(Some(1)), false), (None, false), (Some(Some(2)), true), (Some(None), true)]
+    {
+        let mut key = checking();
+        assert_eq!(
+            (key.end_check(Some(1), stored, now), key.is_outdated(0)),
+            (is_outdated, is_outdated)
+        );
+    }
+    for has_save_ended in [false, true] {
+        let mut key = checking();
+        key.lend(User::Visit);
+        key.on_write();
+        key.release(Some(()), Some(|| ()));
+        key.begin_save();
+        if has_save_ended {
+            key.end_save(SaveEnd::Saved { value: Some(()), version: Some(2), now });
+        }
+        assert!(!key.end_check(Some(1), Some(Some(2)), now), "its own save has changed the row");
+    }
 }
 
 const SECOND: u64 = 1_000_000_000;
