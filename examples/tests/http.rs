@@ -44,6 +44,23 @@ async fn a_rolling_restart_over_tcp_fails_no_request() {
     assert_eq!(warnings.find(&["HTTP"]), [""; 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_first_request_that_arrives_after_the_drain_has_begun_is_served() {
+    let mut cluster = Cluster::new(1);
+    let server = cluster.start_with("server", with_pages).await.unwrap();
+    let caller = cluster.start("caller").await.unwrap();
+    cluster.converged().await;
+    let stream = TokioIo::new(caller.open(server.id(), "pages/1").await.unwrap());
+    let request = async {
+        server.draining().await;
+        let (mut sender, conn) = http1::handshake(stream).await.unwrap();
+        tokio::spawn(conn);
+        sender.send_request(Request::new(String::new())).await
+    };
+    let (response, _) = tokio::join!(request, server.leave());
+    assert!(response.unwrap().status().is_success());
+}
+
 #[test]
 fn the_guide_shows_the_tested_code() {
     let example = include_str!("../src/bin/http.rs");

@@ -10,6 +10,7 @@ use http_body_util::BodyExt;
 use hyper::{Request, Response, body::Incoming, client, server, service::service_fn};
 use hyper_util::rt::TokioIo;
 use rumormill::{Admission, Node, NodeBuilder, Preset, Protocol, ServiceClient, Stream};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -35,9 +36,15 @@ pub(crate) fn with_pages(node: NodeBuilder) -> NodeBuilder {
 
 async fn serve_http(_state: (), stream: Stream) {
     let draining = stream.draining();
+    let mut stream = BufReader::new(stream);
+    // A graceful shutdown would drop a connection whose first request is still on its way.
+    if stream.fill_buf().await.is_err() {
+        return;
+    }
     let builder = server::conn::http1::Builder::new();
     let mut conn = pin!(builder.serve_connection(TokioIo::new(stream), service_fn(page)));
     let served = tokio::select! {
+        biased;
         served = conn.as_mut() => served,
         () = draining => {
             // An idle connection ends now, and another one after its response.
