@@ -50,6 +50,8 @@ jobs:
         with:
           save-if: ${{ github.event_name == 'push' }}
       - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
 
   portable:
     name: portable on ${{ matrix.os }}

@@ -1,6 +1,6 @@
 //! How many seeds, sizes and rows of a table a slow test runs.
 //!
-//! A plain `cargo test` runs a few. With `SEED_FACTOR`, which `.ci/run` sets, a test runs all of them.
+//! A plain `cargo test` runs a few. With `SEED_FACTOR`, which `.ci/run full` sets, a test runs all of them.
 
 use std::env;
 
