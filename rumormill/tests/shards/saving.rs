@@ -140,7 +140,8 @@ async fn a_successor_reads_the_row_and_not_the_value_that_it_was_handed() {
 #[tokio::test(start_paused = true)]
 async fn an_outdated_copy_neither_replaces_nor_removes_a_newer_row() {
     let (_cluster, store, rows) = holder().await;
-    let other = store.hold(&Cluster::new(seed(2)).start("other").await.unwrap(), placement());
+    let node = Cluster::new(seed(2)).start("other").await.unwrap();
+    let other = store.hold(&node, placement());
     for (ask, key) in [(Ask::Wait(0), "change"), (Ask::Remove, "removal")] {
         rows.call(key, Push(1)).await.unwrap();
         other.call(key, Push(2)).await.unwrap();

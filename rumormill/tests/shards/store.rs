@@ -24,8 +24,6 @@ pub(super) struct Database {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
     Fails,
-    /// It returns an error, and its write arrives so much later.
-    ArrivesLate(Duration),
     Hangs,
     Panics,
 }
@@ -88,12 +86,6 @@ impl shards::Store<Row> for Store {
         match fault {
             None => rows.save(key, change).await,
             Some(Fault::Fails) => Err("the database is down".into()),
-            Some(Fault::ArrivesLate(time)) => {
-                rows.set_fault(Some(StoreFault::WritesLate(time)));
-                let saved = rows.save(key, change).await;
-                rows.set_fault(None);
-                saved
-            }
             Some(Fault::Hangs) => std::future::pending().await,
             Some(Fault::Panics) => panic!("in save"),
         }
