@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use rumormill::{Call, CallError, Never, Node, Placement, Protocol, Secret};
+use rumormill::{
+    Call, CallError, Never, Node, Placement, Protocol, Secret,
+    shards::{Change, DueKey, DuePage, SaveOutcome, Store, StoreError},
+};
 use rumormill_benches::{
     Outcome,
     options::Args,
@@ -39,6 +42,32 @@ impl Call for IncrementKey {
     const NAME: &str = "increment-key/1";
     type Reply = u64;
     type Error = Never;
+}
+
+/// Has the count and the version of a single key, and takes `WRITE_TIME` for each write.
+#[derive(Default)]
+struct SlowStore(Mutex<(u64, Option<i64>)>);
+
+impl Store<u64> for SlowStore {
+    async fn load(&self, _key: &str) -> Result<(u64, Option<i64>), StoreError> {
+        Ok(*self.0.lock().expect("no write panics"))
+    }
+
+    /// The key never moves, so no write conflicts with another.
+    async fn save(&self, _key: &str, change: Change<'_, u64>) -> Result<SaveOutcome, StoreError> {
+        write_to_store().await?;
+        *self.0.lock().expect("no write panics") = match change {
+            Change::Insert { value, version, .. } | Change::Update { value, version, .. } => {
+                (*value, Some(version))
+            }
+            Change::Delete { .. } => (0, None),
+        };
+        Ok(SaveOutcome::Saved)
+    }
+
+    async fn due(&self, _page: &DuePage) -> Result<Vec<DueKey>, StoreError> {
+        Ok(Vec::new())
+    }
 }
 
 fn main() -> ExitCode {
@@ -109,11 +138,9 @@ async fn write_to_store() -> Result<(), tokio::task::JoinError> {
 }
 
 fn hold(node: &Node) -> Outcome {
-    for name in ["counters", "saved"] {
-        let counters = node.shards::<u64>(Placement::new(name), async |_key| Ok(0))?;
-        if name == "saved" {
-            counters.save(async |_key, _count| Ok(write_to_store().await?));
-        }
+    let in_memory = node.shards::<u64>(Placement::new("counters"), async |_key| Ok(0))?;
+    let saved = node.stored_shards::<u64>(Placement::new("saved"), SlowStore::default())?;
+    for counters in [in_memory, saved] {
         counters.serve(async |count: &mut u64, Increment| {
             *count += 1;
             Ok(*count)
