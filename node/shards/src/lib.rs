@@ -38,6 +38,8 @@ mod entry;
 mod error;
 mod event;
 mod singleton;
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
+mod sql;
 mod store;
 
 mod absences;
@@ -79,6 +81,12 @@ pub use singleton::SingletonStats;
 pub use singleton::Stop;
 #[doc(hidden)]
 pub use source::Source;
+#[cfg(feature = "postgres")]
+pub use sql::Postgres;
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
+pub use sql::SqlError;
+#[cfg(feature = "sqlite")]
+pub use sql::Sqlite;
 pub use store::{Change, DueKey, DuePage, SaveOutcome, Store, StoreError};
 #[doc(hidden)]
 pub use wire::recode;
