@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sqlx::{ConnectOptions, SqliteConnection, SqlitePool, query_scalar, sqlite::SqliteQueryResult};
+use tokio::sync::Mutex;
 
 use super::{
     SqlError,
@@ -40,6 +41,9 @@ impl Sqlite {
     /// [`SqlError`], if the name is invalid, the database fails, the table has other columns or cannot be created, or the
     /// connections of the pool do not share one database.
     pub async fn new(pool: SqlitePool, table: &str) -> Result<Self, SqlError> {
+        // The connections to a database in memory fail, and do not wait, while another one creates a table.
+        static OPENING: Mutex<()> = Mutex::const_new(());
+        let _turn = OPENING.lock().await;
         let mut conn = pool.connect_options().connect().await?;
         let opened = Table::open(pool, table).await?;
         if Table::<sqlx::Sqlite>::columns(&mut conn, table).await?.is_empty() {
