@@ -48,7 +48,7 @@ pub(crate) async fn check_watched<T: Value>(holder: Arc<Holder<T>>) {
                 keys.values().filter(is_watched).cloned().collect()
             };
             for cell in watched {
-                if checks.len() == MAX_WATCHED_CHECKS {
+                if checks.len() == MAX_CHECKS / 2 {
                     checks.join_next().await;
                 }
                 if cell.lock().state.needs_check(Instant::now()) {
@@ -71,7 +71,9 @@ pub(crate) fn check<T: Value>(
         let Some(own) = own else { return };
         let began = Instant::now();
         let loaded = guarded(async {
-            let _permit = holder.loads.try_acquire().map_err(|_| "too many keys are loading")?;
+            // A check that has lost its reader must not queue up in the store, ahead of the saves.
+            let permit = timeout(READ_DELAY, holder.checks.acquire()).await;
+            let _permit = permit.map_err(|_| "the store is busy with the checks of other keys")?;
             Ok((holder.source.load)(cell.key.to_string()).await?.1)
         })
         .await;
@@ -94,5 +96,5 @@ pub(crate) fn check<T: Value>(
 const READ_DELAY: Duration = Duration::from_secs(1);
 /// The time between two looks for watched keys.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
-/// The checks of watched keys that run at a time. Further ones wait, so that they do not crowd calls out of the store.
-const MAX_WATCHED_CHECKS: usize = 64;
+/// The checks that use the store at a time, of which watched keys get half. Further ones wait for a second, and then fail.
+pub(crate) const MAX_CHECKS: usize = 64;

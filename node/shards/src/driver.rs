@@ -91,6 +91,7 @@ impl<T: Value> Shards<T> {
             )),
             source,
             loads: Semaphore::new(loads::MAX_LOADS),
+            checks: Semaphore::new(checks::MAX_CHECKS),
             begin_save: saves::begin_save,
             merge: RwLock::default(),
             on_event: RwLock::default(),

@@ -208,30 +208,27 @@ impl<T: Value> Sender<'_, T> {
         let table = self.holder.table.lock();
         let own = &table.partitions[partition as usize];
         let mut is_saved = table.has_store;
-        let mut awaited = Vec::new();
+        let mut unloaded = Vec::new();
         let current = own.keys.values().filter(|cell| {
             let state = &cell.lock().state;
             debug_assert_eq!(state.has_value(), state.value().is_some());
             is_saved &= !state.is_changed();
             // A key that is still loading stays behind.
             let is_current = state.has_value() && !state.is_outdated(own.era);
-            if !is_current && state.has_timer() {
-                awaited.push(cell.key.clone());
+            if !is_current && let Some(time) = state.load_at() {
+                unloaded.push((cell.key.clone(), time));
             }
             is_current
         });
         let mut cells = Vec::from_iter(current.cloned());
         // The receiver writes each value of an unsaved partition over its row, which may be newer than a saved copy.
         cells.retain(|cell| is_saved || cell.lock().state.is_unsaved(table.has_store));
-        // The receiver loads a saved key that comes without a value, so its timer is not lost.
-        awaited.retain(|_| is_saved);
         let is_doubted = table.tokens.is_doubted(partition);
-        let notes = Notes { is_saved, is_doubted, history: own.history.clone() };
+        let notes = Notes { is_saved, is_doubted, history: own.history.clone(), unloaded };
         let generation = table.tokens.generation(partition);
         drop(table);
         let Batch { version, offer, .. } = batch;
-        version.put_partition(offer, partition, generation, &notes, awaited.len() + cells.len());
-        awaited.iter().for_each(|key| version.put_key(offer, key, &[], None));
+        version.put_partition(offer, partition, generation, &notes, cells.len());
         let mut encoded = Vec::new();
         let mut problem = None;
         for cell in cells {

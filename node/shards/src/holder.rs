@@ -57,6 +57,7 @@ pub(crate) struct Holder<T> {
     pub(crate) table: Mutex<Table<T>>,
     pub(crate) source: Source<T>,
     pub(crate) loads: Semaphore,
+    pub(crate) checks: Semaphore,
     /// Starts the task that saves a key. A destructor cannot name it, since it cannot require `T: Send`.
     pub(crate) begin_save: fn(Lease<T>),
     pub(crate) merge: RwLock<Option<Arc<Merge<T>>>>,

@@ -405,6 +405,11 @@ impl<T, R> KeyState<T, R> {
         self.timer.is_set = true;
     }
 
+    /// Returns when a key without a current value has to be loaded for its timer.
+    pub(crate) fn load_at(&self) -> Option<u64> {
+        self.timer.is_set.then_some(self.timer.load_at)
+    }
+
     /// Returns the time for which the scheduler has the timer.
     pub(crate) fn wakes_at(&self) -> Option<u64> {
         if let TimerPhase::Waiting(at) = self.timer.phase { Some(at) } else { None }

@@ -70,7 +70,8 @@ async fn receive<T: Value>(
     let mut decoded = BTreeMap::new();
     let mut without_value = Vec::new();
     let mut rejected = Vec::new();
-    for Offered { partition, generation, notes, keys: encoded } in offered {
+    for Offered { partition, generation, mut notes, keys: encoded } in offered {
+        without_value.extend(notes.unloaded.drain(..).map(|(key, time)| (partition, key, time)));
         let rejected_before = rejected.len();
         let mut keys = Vec::new();
         for (key, value, origin) in encoded {
@@ -78,11 +79,11 @@ async fn receive<T: Value>(
                 // The row may have more than the sender has read of it, so only the time of the timer is kept.
                 Ok(value) if notes.is_saved && holder.has_store() => {
                     let time = holder.table.lock().time_of(&value);
-                    without_value.extend(time.map(|time| (partition, key, time)));
+                    without_value.extend(time.map(|time| (partition, key.into(), time)));
                 }
                 Ok(value) => keys.push((key, value, origin)),
                 // A value that the store has can be loaded instead.
-                Err(_) if notes.is_saved => without_value.push((partition, key, 0)),
+                Err(_) if notes.is_saved => without_value.push((partition, key.into(), 0)),
                 Err(error) => {
                     problem = format!("it cannot decode the value of '{}': {error}", excerpt(key));
                     rejected.push(key);
@@ -95,7 +96,7 @@ async fn receive<T: Value>(
     }
     let partitions = take_over(holder, stream.peer(), head.id, decoded).await;
     for (partition, key, time) in without_value {
-        holder.table.lock().load_for_timer(partition, key, time);
+        holder.table.lock().load_for_timer(partition, &key, time);
     }
     stream
         .write_all(&version.encode_taken(&Taken { partitions, rejected, problem: &problem }))

@@ -14,8 +14,7 @@ use crate::{
 /// The argument in which `node.shards` and `node.stored_shards` differ.
 #[doc(hidden)]
 pub struct Source<T> {
-    /// Returns a value, and the version of its row.
-    pub(crate) load: Box<dyn Fn(String) -> Boxed<Outcome<(T, Option<i64>)>> + Send + Sync>,
+    pub(crate) load: Box<LoadFn<T>>,
     pub(crate) store: Option<Arc<dyn ErasedStore<T>>>,
 }
 
@@ -30,6 +29,8 @@ pub(crate) trait ErasedStore<T>: Send + Sync {
     fn due<'a>(&'a self, page: &'a DuePage) -> BoxFuture<'a, Outcome<Vec<DueKey>>>;
 }
 
+/// Returns a value, and the version of its row.
+type LoadFn<T> = dyn Fn(String) -> Boxed<Outcome<(T, Option<i64>)>> + Send + Sync;
 type Outcome<T> = Result<T, BoxError>;
 
 impl<T: Value> Source<T> {

@@ -9,7 +9,7 @@ use std::error::Error;
 /// this contract.
 ///
 /// The methods run concurrently, on any holder. Each may fail, and is dropped after a minute. A write may still take
-/// effect after that, since its expected version makes it harmless.
+/// effect after that. It then replaces no newer row, but a late insert can add a key again that has been removed since.
 pub trait Store<T>: Send + Sync + 'static {
     /// Returns the value of a key and the version of its row. If there is no row, returns the key's first value and
     /// `None`.

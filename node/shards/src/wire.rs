@@ -1,5 +1,7 @@
 //! The messages of shards. docs/reference/wire.md specifies them.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes};
 use rumormill_transport_api::NodeId;
 
@@ -45,7 +47,7 @@ pub(crate) struct OfferHead {
 /// The version of the protocol of offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// That of 0.14, which has neither sides, nor origins, nor rejected keys.
+    /// That of 0.14, which has neither sides, nor origins, nor times, nor rejected keys.
     V2 = 2,
     V3 = 3,
 }
@@ -73,6 +75,8 @@ pub(crate) struct Notes {
     pub(crate) is_saved: bool,
     pub(crate) is_doubted: bool,
     pub(crate) history: History,
+    /// The keys that have a timer and come without a value, and when the receiver has to load each.
+    pub(crate) unloaded: Vec<(Arc<str>, u64)>,
 }
 
 impl<'a> CallHead<'a> {
@@ -149,7 +153,7 @@ impl Version {
         bytes: &mut Vec<u8>,
         partition: u32,
         generation: u64,
-        Notes { is_saved, is_doubted, history }: &Notes,
+        Notes { is_saved, is_doubted, history, unloaded }: &Notes,
         keys: usize,
     ) {
         bytes.put_u32(partition);
@@ -163,7 +167,18 @@ impl Version {
         }
         bytes.put_u32(history.removed.len() as u32);
         history.removed.iter().for_each(|hash| bytes.put_u64(*hash));
-        bytes.put_u32(keys as u32);
+        if self == Self::V3 {
+            bytes.put_u32(unloaded.len() as u32);
+            for (key, time) in unloaded {
+                put_bytes(bytes, key.as_bytes());
+                bytes.put_u64(*time);
+            }
+            return bytes.put_u32(keys as u32);
+        }
+        // A receiver of 0.14 loads a key with an empty value, but only in a saved partition.
+        let unloaded = if *is_saved { &unloaded[..] } else { &[] };
+        bytes.put_u32((unloaded.len() + keys) as u32);
+        unloaded.iter().for_each(|(key, _)| self.put_key(bytes, key, &[], None));
     }
 
     pub(crate) fn put_key(
@@ -238,7 +253,10 @@ impl Version {
         let removed =
             removed.filter(|hashes| hashes.is_sorted_by(|a, b| a < b))?.into_iter().collect();
         let history = History { made_at, is_tied: flags & 4 != 0, side, removed };
-        Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history })
+        let count = if self == Self::V3 { rest.try_get_u32().ok()? } else { 0 };
+        let unloaded = (0..count).map(|_| Some((get_text(rest)?.into(), rest.try_get_u64().ok()?)));
+        let unloaded = unloaded.collect::<Option<_>>()?;
+        Some(Notes { is_saved: flags & 1 != 0, is_doubted: flags & 2 != 0, history, unloaded })
     }
 }
 
@@ -348,7 +366,8 @@ mod tests {
         let id = OfferId { epoch: 1, serial: 2 };
         let mut history = History { made_at: 4, side: 6, ..History::default() };
         history.on_removed("r", 64);
-        let notes = Notes { is_saved: false, is_doubted: true, history };
+        let unloaded = vec![("t".into(), 8)];
+        let notes = Notes { is_saved: false, is_doubted: true, history, unloaded };
         let offer = |version: Version| {
             let mut offer = OfferHead { partitions: 64, id, receiver_epoch: 3 }.encode();
             version.put_partition(&mut offer, 7, 5, &notes, 1);

@@ -71,6 +71,23 @@ async fn reads_go_on_while_the_store_is_away_and_are_current_soon_after() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_checks_of_many_reads_do_not_pile_up_in_a_slow_store() {
+    let (_cluster, world, rooms) = holder().await;
+    let read_all = async || {
+        let read = |key: u32| rooms.call(key.to_string(), Ask::Read).into_future();
+        let reads: JoinSet<_> = (0..200).map(read).collect();
+        assert!(reads.join_all().await.iter().all(Result::is_ok));
+        std::mem::take(&mut world.facts().loads)
+    };
+    read_all().await;
+    wait(60 * SECOND).await;
+    assert_eq!(read_all().await, 200);
+    world.rows().set_fault(Some(StoreFault::Stalls));
+    wait(60 * SECOND).await;
+    assert_eq!(read_all().await, 64);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_timer_that_another_holder_has_cancelled_long_ago_does_not_run() {
     let (_cluster, world, rooms) = holder().await;
     rooms.call("k", Arm(100_000)).await.unwrap();

@@ -52,7 +52,9 @@ async fn a_timer_that_has_moved_is_punctual_and_its_key_is_not_loaded_earlier() 
     for key in keys() {
         holders[0].call(key, Arm(40_000)).await.unwrap();
     }
+    // Some keys move twice, the second time without their values.
     cluster.leave("c").await;
+    cluster.leave("b").await;
     assert_eq!(world.facts().loads, 100);
     wait(60 * SECOND).await;
     assert_fired_once(&world, keys(), SECOND / 10);
