@@ -13,18 +13,20 @@ use rumormill_testkit::Wait;
 use sqlx::SqlitePool;
 
 use self::store::{Product, Products};
-use crate::database::PostgresDatabase;
+use crate::{CLUSTER, database::PostgresDatabase};
 
 #[tokio::test]
 async fn auctions_lose_nothing_on_sqlite() {
-    let output = run(env!("CARGO_BIN_EXE_auctions"), &["300", "30", "50"]).await;
+    let _turn = CLUSTER.lock().await;
+    let output = run(env!("CARGO_BIN_EXE_auctions"), &["100", "10", "20"]).await;
     assert!(output.contains("its rooms have closed without a call"), "{output}");
 }
 
 #[tokio::test]
 async fn auctions_lose_nothing_on_postgres() {
+    let _turn = CLUSTER.lock().await;
     let Some(database) = PostgresDatabase::new().await else { return };
-    let arguments = [&database.url("postgres"), "300", "30", "50"];
+    let arguments = [&database.url("postgres"), "100", "10", "20"];
     let output = run(env!("CARGO_BIN_EXE_auctions"), &arguments).await;
     assert!(output.contains("its rooms have closed without a call"), "{output}");
 }

@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use self::service::{Bid, Event, Open, Room};
-use crate::database::own_server;
+use crate::{CLUSTER, database::own_server};
 
 /// The holders, and the node of their users.
 struct Cluster {
@@ -42,6 +42,7 @@ struct Holder(Child);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_bid_is_lost_and_each_auction_closes_once() {
+    let _turn = CLUSTER.lock().await;
     let Some(mut server) = own_server() else { return };
     let mut cluster = Cluster::start(server.url("postgres", "postgres")).await;
     let pool = PgPool::connect(&cluster.url).await.unwrap();
@@ -183,7 +184,7 @@ impl Drop for Holder {
     }
 }
 
-/// Bids until the room has closed. A bid that has failed may be stored or not, and is not repeated.
+/// Bids until the room has closed. A bid that has failed may be stored or not.
 async fn bid(rooms: ShardClient, room: usize, bids: Arc<Mutex<Vec<Vec<u64>>>>) {
     let mut ticks = interval(STEP);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -117,7 +117,7 @@ async fn operate(
     open(&rooms, watched, Duration::from_secs(15)).await?;
     let watch = |key: String| {
         let rooms = rooms.clone();
-        async move { service::watch(&rooms, &key).await.map(|seen| (key, seen)) }
+        async move { service::watch(&rooms, &key, TIMEOUT).await.map(|seen| (key, seen)) }
     };
     let watching: JoinSet<_> = watched.iter().cloned().map(watch).collect();
     let began = Instant::now();

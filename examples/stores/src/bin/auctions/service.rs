@@ -38,12 +38,14 @@ impl Call for Open {
     type Error = Never;
 }
 
-/// Makes a bid, and returns whether the room was still open.
+/// Makes a bid, and returns whether the room has accepted it. A room takes each price once, so the call can be repeated
+/// if its holder fails.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Bid(pub(crate) u64);
 
 impl Call for Bid {
     const NAME: &str = "bid/1";
+    const IDEMPOTENT: bool = true;
     type Reply = bool;
     type Error = Never;
 }
@@ -84,11 +86,11 @@ pub(crate) fn hold(node: &Node, store: impl Store<Room>) -> Result<()> {
         Ok(())
     })?;
     rooms.serve(async |room: &mut Room, Bid(price)| {
-        let is_open = room.closes_at.is_some();
-        if is_open {
-            room.events.push(Event::Bid(price));
+        let bid = Event::Bid(price);
+        if room.closes_at.is_some() && !room.events.contains(&bid) {
+            room.events.push(bid);
         }
-        Ok(is_open)
+        Ok(room.events.contains(&bid))
     })?;
     rooms.serve_stream(send_events)?;
     Ok(())
@@ -115,11 +117,13 @@ async fn send_events(
     }
 }
 
-/// Returns all events of a room once it has closed, however often it moves meanwhile.
-pub(crate) async fn watch(rooms: &ShardClient, key: &str) -> Result<Vec<Event>> {
+/// Returns all events of a room once it has closed, however often it moves meanwhile. The timeout is for each
+/// opening of the stream.
+pub(crate) async fn watch(rooms: &ShardClient, key: &str, timeout: Duration) -> Result<Vec<Event>> {
     let mut seen = Vec::new();
     loop {
-        let mut events = rooms.call_stream(key, Watch { after: seen.len() }).await?;
+        let mut events =
+            rooms.call_stream(key, Watch { after: seen.len() }).timeout(timeout).await?;
         loop {
             match events.next().await {
                 Some(Ok(event)) => seen.push(event),
