@@ -44,7 +44,7 @@ impl shards::Store<u64> for Defective {
     async fn load(&self, key: &str) -> Result<(u64, Option<i64>), StoreError> {
         self.0.set_fault(self.has(Defect::Hangs).then_some(StoreFault::Stalls));
         let (value, version) = self.0.load(&self.key(key)).await?;
-        Ok((value, version.or(self.has(Defect::MissingRowHasVersion).then_some(0))))
+        Ok((value, version.or_else(|| self.has(Defect::MissingRowHasVersion).then_some(0))))
     }
 
     async fn save(&self, key: &str, change: Change<'_, u64>) -> Result<SaveOutcome, StoreError> {
@@ -101,33 +101,32 @@ impl shards::Store<u64> for Defective {
 
 #[tokio::test(start_paused = true)]
 async fn each_planted_defect_is_found_in_its_step() {
-    use Defect::*;
     let check = async |defect| {
         check_store(&Defective(MemoryStore::default(), defect), |number| number).await
     };
     check(None).await.unwrap();
     let of_rows = [
-        DeleteIgnoresVersion,
-        Hangs,
-        InsertReplaces,
-        MissingRowHasVersion,
-        UpdateIgnoresVersion,
-        UpdateInserts,
-        UpdateKeepsVersion,
+        Defect::DeleteIgnoresVersion,
+        Defect::Hangs,
+        Defect::InsertReplaces,
+        Defect::MissingRowHasVersion,
+        Defect::UpdateIgnoresVersion,
+        Defect::UpdateInserts,
+        Defect::UpdateKeepsVersion,
     ];
     let of_pages = [
-        DueHasNoLimit,
-        DueIgnoresCursorKey,
-        DueIsExclusive,
-        DueIsOrderedByKey,
-        DueLacksVersions,
-        TimeHasSeconds,
-        TimeIsNeverCleared,
+        Defect::DueHasNoLimit,
+        Defect::DueIgnoresCursorKey,
+        Defect::DueIsExclusive,
+        Defect::DueIsOrderedByKey,
+        Defect::DueLacksVersions,
+        Defect::TimeHasSeconds,
+        Defect::TimeIsNeverCleared,
     ];
     for (step, defects) in [
         ("changing one row", &of_rows[..]),
-        ("concurrent writes", &[NotAtomic]),
-        ("similar keys", &[KeysIgnoreCase]),
+        ("concurrent writes", &[Defect::NotAtomic]),
+        ("similar keys", &[Defect::KeysIgnoreCase]),
         ("listing overdue rows", &of_pages),
     ] {
         for defect in defects {

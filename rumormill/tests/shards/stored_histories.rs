@@ -52,7 +52,7 @@ impl Load {
     fn add_timers(&mut self, client: ShardClient) {
         let armed = self.armed.clone();
         self.callers.spawn(async move {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 let key = format!("timer/{number}");
                 let arm = client.call(&key, Arm(number * 7919 % 40_000)).timeout(SECOND);
                 if arm.await.is_ok() {
