@@ -1,5 +1,6 @@
 //! A temporary Postgres server for the tests and the benchmark. The examples use nothing of this library.
 #![cfg(unix)]
+#![expect(clippy::disallowed_methods, reason = "it waits for a real process, without a runtime")]
 
 use std::{
     env, fs,

@@ -1,4 +1,8 @@
 //! Five processes of the example `auctions` on Postgres, while they and their database fail.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "faults and pauses between bids last for a set time"
+)]
 
 #[path = "../src/bin/auctions/service.rs"]
 #[expect(dead_code, reason = "this process only calls the rooms")]
