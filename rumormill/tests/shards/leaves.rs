@@ -128,6 +128,26 @@ async fn slow_saves_are_cancelled_and_no_timer_is_lost_with_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outdated_copy_that_moves_with_an_unsaved_value_replaces_no_row() {
+    let mut cluster = Cluster::new(seed(1));
+    let world = World::with_store(false);
+    let hold = |node: Node| world.hold(&node, placement().partitions(1));
+    let old = hold(cluster.start_with("old", lan).await.unwrap());
+    old.call("unsaved", Push(1)).await.unwrap();
+    world.facts().has_store = true;
+    world.facts().save_time = 59 * SECOND;
+    let rooms = hold(cluster.start_with("b", lan).await.unwrap());
+    cluster.leave("old").await;
+    rooms.call("outdated", Ask::Read).await.unwrap();
+    world.write("outdated", None, |room| room.numbers.push(2)).await;
+    world.facts().save_time = Duration::ZERO;
+    hold(cluster.start_with("c", lan).await.unwrap());
+    cluster.leave("b").await;
+    wait(SECOND).await;
+    assert_eq!(["unsaved", "outdated"].map(|key| world.row(key).numbers), [[1], [2]]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_value_whose_first_save_is_cancelled_moves_on() {
     let mut cluster = Cluster::new(seed(1));
     let world = World::with_store(false);
