@@ -105,11 +105,6 @@ impl<T> Inner<T> {
     pub(crate) fn has_streams(&self) -> bool {
         self.streams.as_ref().is_some_and(|ended| Arc::strong_count(ended) > 1)
     }
-
-    /// Whether a timer or a stream keeps the key in memory.
-    pub(crate) fn is_pinned(&self) -> bool {
-        self.state.has_timer() || self.has_streams()
-    }
 }
 
 impl<T> Lease<T> {

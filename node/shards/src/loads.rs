@@ -95,10 +95,12 @@ fn evict<T>(holder: &Holder<T>, partition: u32, since: Instant) {
         return;
     }
     let has_store = table.has_store;
+    let has_timers = table.timers.is_some();
     let partition = &mut table.partitions[partition as usize];
     let idle = partition.keys.extract_if(.., |_, cell| {
         let inner = cell.lock();
-        let is_idle = inner.users == 0 && inner.used_at <= since && !inner.is_pinned();
+        let is_pinned = (has_timers && inner.state.has_timer()) || inner.has_streams();
+        let is_idle = inner.users == 0 && inner.used_at <= since && !is_pinned;
         is_idle && !(has_store && inner.state.is_changed())
     });
     evicted.extend(idle);

@@ -78,7 +78,8 @@ async fn receive<T: Value>(
             match decode(value) {
                 // The row may have more than the sender has read of it, so only the time of the timer is kept.
                 Ok(value) if notes.is_saved && holder.has_store() => {
-                    let time = holder.table.lock().time_of(&value);
+                    let table = holder.table.lock();
+                    let time = if table.timers.is_some() { table.time_of(&value) } else { Some(0) };
                     without_value.extend(time.map(|time| (partition, key.into(), time)));
                 }
                 Ok(value) => keys.push((key, value, origin)),

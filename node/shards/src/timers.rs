@@ -150,9 +150,10 @@ impl<T> Table<T> {
         }
     }
 
-    /// Has a key loaded at a time without a call, since it may have a timer and its value has not come along.
+    /// Has a key loaded at a time without a call, since it may have a timer and its value has not come along. A holder
+    /// without timers only keeps the key, for a successor whose program has added them.
     pub(crate) fn load_for_timer(&mut self, partition: u32, key: &str, at: u64) {
-        if self.timers.is_some() && self.has_store && self.tokens.is_held(partition) {
+        if self.has_store && self.tokens.is_held(partition) {
             let cell = self.cell(partition, key);
             let state = &mut cell.lock().state;
             state.expect_timer(at);

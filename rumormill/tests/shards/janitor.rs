@@ -61,6 +61,28 @@ async fn a_timer_that_has_moved_is_punctual_and_its_key_is_not_loaded_earlier() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_timer_that_an_upgrade_adds_fires_for_the_keys_that_were_in_memory() {
+    let mut cluster = Cluster::new(seed(1));
+    let world = World::with_store(true);
+    let mut old = Vec::new();
+    for name in NAMES {
+        let node = cluster.start_with(name, rooms::lan).await.unwrap();
+        old.push(world.hold_without_timer(&node, placement()));
+    }
+    cluster.converged().await;
+    for key in keys() {
+        old[0].call(key, Arm(60_000)).await.unwrap();
+    }
+    for name in NAMES {
+        cluster.leave(name).await;
+        world.start(&mut cluster, name).await;
+        cluster.converged().await;
+    }
+    wait(60 * SECOND).await;
+    assert_fired_once(&world, keys(), SECOND / 10);
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_holder_asks_once_a_second_and_goes_through_all_pages() {
     let (_cluster, world, _holders) = three().await;
     world.facts().pages = 0;

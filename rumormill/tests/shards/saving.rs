@@ -267,6 +267,18 @@ async fn idle_keys_leave_memory_and_are_loaded_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_that_have_arrived_without_their_values_are_evicted_too() {
+    let (mut cluster, store, rows) = holder().await;
+    rows.call("k", Push(1)).await.unwrap();
+    let heir = store.hold(&cluster.start("b").await.unwrap(), placement());
+    heir.evict_after(60 * SECOND);
+    cluster.leave("a").await;
+    assert_eq!(heir.stats().keys, 1);
+    wait(70 * SECOND).await;
+    assert_eq!(heir.stats().keys, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hook_has_time_to_write_the_remaining_keys_before_a_successor_loads_them() {
     let (mut cluster, holders, _) = filled(&["a"]).await;
     let written = Arc::new(Mutex::new(BTreeMap::new()));
