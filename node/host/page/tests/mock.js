@@ -9,6 +9,7 @@ import { setTimeout } from "node:timers/promises";
 /** @import { Member, NodeEvent, Topic } from "../app/model.js" */
 
 const APP = new URL("../app/", import.meta.url);
+const HEARTBEAT_INTERVAL = 2000;
 const TYPES = { html: "text/html", css: "text/css", js: "text/javascript", yml: "text/plain" };
 
 /**
@@ -97,6 +98,8 @@ export class Mock {
   others = [];
   /** @type {NodeEvent[]} */
   history = [];
+  /** Whether streams of events get nothing, not even a head or a heartbeat. */
+  isSilent = false;
   /** @type {Set<Mock>} */
   static #running = new Set();
   /** @type {Set<ServerResponse>} */
@@ -149,8 +152,19 @@ export class Mock {
    * @param {Partial<NodeEvent> & { event: string }} event
    */
   send(event) {
-    const line = `${JSON.stringify({ at_ms: Date.now(), ...event })}\n`;
-    for (const stream of this.#streams) stream.write(line);
+    const timed = { at_ms: Date.now(), ...event };
+    this.history.push(timed);
+    for (const stream of this.#streams) stream.write(`${JSON.stringify(timed)}\n`);
+  }
+
+  /** Sends nothing more on the streams that are open now, and leaves them open. */
+  abandonStreams() {
+    this.#streams.clear();
+  }
+
+  /** The number of streams that get events. */
+  get streams() {
+    return this.#streams.size;
   }
 
   /**
@@ -175,11 +189,7 @@ export class Mock {
       return;
     }
     if (url.pathname === "/events") {
-      response.writeHead(200, { "Content-Type": "application/x-ndjson" });
-      const head = { event: "node", at_ms: Date.now(), members: this.members };
-      for (const event of [head, ...this.history]) response.write(`${JSON.stringify(event)}\n`);
-      this.#streams.add(response);
-      response.on("close", () => this.#streams.delete(response));
+      if (!this.isSilent) this.#follow(response, Number(url.searchParams.get("history")));
       return;
     }
     if (url.pathname === "/metrics") {
@@ -194,6 +204,23 @@ export class Mock {
     const answer = this.#read(url.pathname);
     response.writeHead(answer === null ? 404 : 200, { "Content-Type": "application/json" });
     response.end(JSON.stringify(answer ?? { error: "no such path" }));
+  }
+
+  /**
+   * @param {ServerResponse} response
+   * @param {number} history how many earlier events it gets
+   */
+  #follow(response, history) {
+    response.writeHead(200, { "Content-Type": "application/x-ndjson" });
+    const head = { event: "node", at_ms: Date.now(), members: this.members };
+    const earlier = this.history.slice(Math.max(0, this.history.length - history));
+    for (const event of [head, ...earlier]) response.write(`${JSON.stringify(event)}\n`);
+    this.#streams.add(response);
+    const heartbeat = setInterval(() => this.#streams.has(response) && response.write(" "), HEARTBEAT_INTERVAL);
+    response.on("close", () => {
+      clearInterval(heartbeat);
+      this.#streams.delete(response);
+    });
   }
 
   /**
@@ -222,6 +249,7 @@ export class Mock {
         return {
           ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0, join_attempts: this.joinAttempts },
           looking: this.looking,
+          joining: !process.ready || undefined,
           ...{ transports: { tcp: transport }, messages, rejected_by_reason: { denied: 2 }, refusals: this.refusals },
         };
       default:
