@@ -60,9 +60,6 @@ import { compareNames, plain } from "./format.js";
  * @property {string} name
  * @property {string} cluster
  * @property {Record<string, Transport>} transports
- * @property {Record<string, { dropped_by_reason?: Record<string, number>, overflowed: number, sent?: number, delivered?: number }>} messages
- * @property {Record<string, number>} [rejected_by_reason]
- * @property {number} rumors_lost
  * @property {Refusal[]} [refusals]
  * @property {{ what: string, reason: string, age_seconds: number }[]} [incidents]
  * @property {string} [looking] what the node waits for while it looks for its cluster

@@ -171,20 +171,19 @@ function showTable(name, rows, found, all) {
 /**
  * @param {State} state
  */
-function showTraffic({ status, conns, rates, isNode }) {
+function showTraffic({ status, conns, rates, metrics, isNode }) {
   const clients = clientRows(conns);
   byId("clients").hidden = clients.length === 0;
   showRows(byId("clients-rows"), clients);
   byId("transports").hidden = !isNode;
-  byId("drops").hidden = !isNode;
   const refusals = status === null ? [] : refusalRows(status);
   byId("refusals").hidden = refusals.length === 0;
   showRows(byId("refusals-rows"), refusals);
-  if (status === null) return;
-  showRows(byId("transports-rows"), transportRows(status, rates));
-  const drops = dropRows(status);
+  if (status !== null) showRows(byId("transports-rows"), transportRows(status, rates));
+  const drops = dropRows(metrics);
+  byId("drops").hidden = false;
   showRows(byId("drops-rows"), drops);
-  byId("drops-none").hidden = 0 < drops.length;
+  byId("drops-none").hidden = drops.length + refusals.length > 0;
 }
 
 /**

@@ -33,6 +33,8 @@ export class State {
   topics = [];
   /** @type {Conn[]} */
   conns = [];
+  /** The page of metrics, in the text format of Prometheus. */
+  metrics = "";
   rates = new Rates();
   /**
    * The alert rules with their metrics, or why the rules cannot be used; unknown before the first answer.
@@ -65,9 +67,9 @@ export class State {
   async read() {
     this.process = /** @type {Process | null} */ (await get("process"));
     await this.#readServer();
-    const [metrics] = await Promise.all([getText("metrics"), this.#readNode(), this.#readBroker(), this.#readRights()]);
+    [this.metrics] = await Promise.all([getText("metrics"), this.#readNode(), this.#readBroker(), this.#readRights()]);
     const now = Date.now();
-    if (this.alerts instanceof Alerts) this.alerts.record(metrics, this.#target(), now / 1000);
+    if (this.alerts instanceof Alerts) this.alerts.record(this.metrics, this.#target(), now / 1000);
     const transports = Object.values(this.status?.transports ?? {});
     this.rates.record("traffic", sum(transports.map((it) => it.bytes_in + it.bytes_out)), now);
     this.rates.record("published", sum(this.topics.map((it) => it.published.messages)), now);

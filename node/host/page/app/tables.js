@@ -177,21 +177,23 @@ export function transportRows(status, rates) {
 
 /**
  * Returns what was dropped or refused, by reason, the most frequent first.
- * @param {Status} status
+ * @param {string} metrics in the text format of Prometheus
  * @returns {Row[]}
  */
-export function dropRows(status) {
-  const dropped = Object.entries(status.messages).flatMap(([kind, it]) => [
-    ...Object.entries(it.dropped_by_reason ?? {}).map(([why, number]) => ({ why, what: `${CLASSES.get(kind) ?? kind} not sent`, number })),
-    { why: "the inbox was full", what: `${CLASSES.get(kind) ?? kind} received`, number: it.overflowed },
-  ]);
-  const rejected = Object.entries(status.rejected_by_reason ?? {}).map(([why, number]) => ({ why, what: "packets from peers", number }));
-  const lost = { why: "gaps", what: "rumors", number: status.rumors_lost };
-  const all = [...dropped, ...rejected, lost].filter((it) => 0 < it.number).sort((a, b) => b.number - a.number);
-  return all.map((it) => ({
-    key: `${it.what} ${it.why}`,
-    cells: [{ text: words(it.why) }, { text: words(it.what) }, { text: count(it.number), look: "number" }],
-  }));
+export function dropRows(metrics) {
+  /** @type {Map<string, { why: string, what: string, number: number }>} */
+  const drops = new Map();
+  for (const [, name = "", labels = "", value] of metrics.matchAll(/^rumormill_(\w+)_total(\{.*\})? ([1-9]\d*)$/gm)) {
+    const drop = DROPS.get(name);
+    if (drop === undefined) continue;
+    const kind = /class="(\w+)"/.exec(labels)?.[1] ?? "";
+    const what = `${CLASSES.get(kind) ?? kind} ${drop.what}`.trim();
+    const why = words(/reason="(\w+)"/.exec(labels)?.[1] ?? drop.why ?? "");
+    const key = `${what} ${why}`;
+    drops.set(key, { why, what, number: Number(value) + (drops.get(key)?.number ?? 0) });
+  }
+  const all = [...drops].sort(([, a], [, b]) => b.number - a.number);
+  return all.map(([key, it]) => ({ key, cells: [{ text: it.why }, { text: it.what }, { text: count(it.number), look: "number" }] }));
 }
 
 /**
@@ -230,5 +232,24 @@ function reasons(counts) {
   return Object.entries(counts).filter(([, it]) => it > 0).map(([why, it]) => `${words(why)}: ${count(it)}`).join(", ");
 }
 
+// The counters of drops and refusals. Those without the label `reason` have one reason.
+const DROPS = new Map([
+  ["messages_dropped", { what: "not sent" }],
+  ["messages_overflowed", { what: "received", why: "the inbox was full" }],
+  ["rejected", { what: "packets from peers" }],
+  ["rumors_lost", { what: "rumors", why: "gaps" }],
+  ["cluster_topic_missed", { what: "messages in topics of the cluster" }],
+  ["protocol_refused", { what: "calls from peers" }],
+  ["output_lines_dropped", { what: "lines of output", why: "they were not read" }],
+  ["topic_dropped", { what: "messages in topics of the broker" }],
+  ["topic_refused", { what: "messages for topics of the broker" }],
+  ["topic_given_up", { what: "jobs", why: "no consumer acked them" }],
+  ["broker_dead_letters_lost", { what: "dead letters", why: "their topic refused them" }],
+  ["broker_without_topic", { what: "messages that reached no topic" }],
+  ["broker_evicted", { what: "messages for later subscribers", why: "newer ones needed the room" }],
+  ["broker_while_closing", { what: "messages of clients", why: "their connection was closing" }],
+  ["broker_conns_refused", { what: "connections of clients", why: "the broker was full" }],
+  ["uplink_dropped", { what: "messages to or from the hub" }],
+]);
 const CLASSES = new Map([["bulk", "messages of the application"], ["control", "probes"], ["gossip", "gossip messages"]]);
 const MAX_ROWS = 20;

@@ -231,7 +231,6 @@ export class Mock {
     const process = { version: "0.0.0", ready: !(this.joinAttempts[0]?.reason || this.looking), uptime_seconds: 90_000, cpu_seconds: 9, resident_memory_bytes: 30 << 20 };
     const passed = Math.round(Date.now() * 9 + 8000 * Math.sin(Date.now() / 3000));
     const transport = { conns: 3, failed_dials: 1, bytes_in: passed, bytes_out: passed, round_trip_seconds: { p50: 0.001, p99: 0.01 } };
-    const messages = { bulk: { dropped_by_reason: { unreachable: 3 }, overflowed: 0 } };
     const other = /^\/views\/(\d+)$/.exec(path)?.[1];
     if (other !== undefined) return this.others[Number(other)] ?? null;
     switch (path) {
@@ -247,10 +246,10 @@ export class Mock {
         return { kind: "node", last_reload: this.lastReload, read_only: this.isReadOnly || undefined, ...process };
       case "/status":
         return {
-          ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", rumors_lost: 0, join_attempts: this.joinAttempts },
+          ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", join_attempts: this.joinAttempts },
           looking: this.looking,
           joining: !process.ready || undefined,
-          ...{ transports: { tcp: transport }, messages, rejected_by_reason: { denied: 2 }, refusals: this.refusals },
+          ...{ transports: { tcp: transport }, refusals: this.refusals },
         };
       default:
         return null;
