@@ -65,12 +65,12 @@ export async function post(path) {
 }
 
 /**
- * Reads the events of the node, from some before now, until the stream ends.
+ * Reads the events of the node, from the oldest that it has kept, until the stream ends.
  * @param {(events: NodeEvent[]) => void} take gets the events that have come together
  * @param {AbortSignal} signal
  * @param {string} [query]
  */
-export async function follow(take, signal, query = `history=${HISTORY}&max_payload=${MAX_PAYLOAD}`) {
+export async function follow(take, signal, query = `history=${WHOLE_HISTORY}&max_payload=${MAX_PAYLOAD}`) {
   const response = await send("GET", `events?${query}`, signal);
   const body = (await checked(response)).body;
   if (body === null) return;
@@ -169,9 +169,7 @@ async function checked(response) {
 const TOKEN = `${location.pathname.slice(1)}token`;
 // As much as a node reads of the file of a token.
 const MAX_TOKEN_LENGTH = 4096;
-// Events from before the page was opened.
-const HISTORY = 300;
-// More events than a node keeps.
+// More events than a node keeps. A shorter history could consist of rumors alone.
 const WHOLE_HISTORY = 100_000;
 // The bytes of each payload in the stream. Whole payloads would hold up the events on a slow link.
 const MAX_PAYLOAD = 2048;

@@ -57,3 +57,15 @@ test("a flood of rumors displaces no event of a member, and a withheld payload s
   await page.locator("#events-kind").selectOption("messages");
   await page.getByText("This filter hides 1 event.").waitFor();
 });
+
+test("a flood before the page was opened hides no event of the other kind", { skip: SKIP }, async (t) => {
+  const rumor = { event: "rumor", origin: member(1).node, bytes: 2, payload: { text: "hi", base64: null } };
+  const failure = { event: "failed", node: member(2).node };
+  for (const [first, flood, kind, text] of /** @type {const} */ ([[failure, rumor, "members", "member-2 has failed"], [rumor, failure, "messages", "rumor from member-1"]])) {
+    const mock = new Mock();
+    mock.history = [{ ...first, at_ms: 1 }, ...Array.from({ length: 4096 }, () => ({ ...flood, at_ms: 2 }))];
+    const page = await pageOf(t, mock);
+    await page.locator("#events-kind").selectOption(kind);
+    await page.locator("#events tr", { hasText: text }).waitFor();
+  }
+});
