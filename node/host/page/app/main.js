@@ -25,6 +25,8 @@ let stream = new AbortController();
 let lostSince = null;
 /** Ends the current wait, so that the page is read again at once. */
 let wake = () => {};
+/** @type {(() => { text: string }) | null} */
+let openQuestion = null;
 
 /** Reads everything again and again. */
 async function read() {
@@ -39,6 +41,7 @@ async function read() {
       wasAccepted = true;
       connected();
       show(state, choices);
+      if (openQuestion !== null) setText(byId("confirm-text"), openQuestion().text);
       state.others?.refresh(() => show(state, choices));
       await pause(document.hidden ? HIDDEN_INTERVAL : readInterval());
     } catch (error) {
@@ -203,12 +206,15 @@ function readInterval() {
 
 /**
  * Changes something once the operator has confirmed it.
- * @param {{ title: string, text: string, yes: string }} question
+ * @param {() => { title: string, text: string, yes: string }} question is called again after each read
  * @param {string} path
  * @param {(answer: unknown) => { title?: string, text: string }} outcome
  */
 async function change(question, path, outcome) {
-  if (!(await confirmed(question))) return;
+  openQuestion = question;
+  const isConfirmed = await confirmed(question());
+  openQuestion = null;
+  if (!isConfirmed) return;
   try {
     const { title = "Done", text } = outcome(await post(path));
     tell(title, text);
@@ -230,11 +236,11 @@ function reload() {
     const lines = changed.map((it) => plain(`${it.key}: ${it.from ?? "none"} → ${it.to ?? "none"}`));
     return { text: changed.length === 0 ? "No key has changed. The files that the configuration names were read again." : lines.join("\n") };
   };
-  return change({ title: "Reload the configuration?", text, yes: "Reload" }, "reload", outcome);
+  return change(() => ({ title: "Reload the configuration?", text, yes: "Reload" }), "reload", outcome);
 }
 
 function leave() {
-  return change(leaveQuestion(state), "leave", (answer) => leaveOutcome(state.isNode, answer));
+  return change(() => leaveQuestion(state), "leave", (answer) => leaveOutcome(state.isNode, answer));
 }
 
 /**
@@ -244,7 +250,7 @@ function forget(node) {
   const name = label(state.views[0]?.members.get(node)?.name ?? "", node);
   const text = "No node lists or contacts it any more. If it starts again, it is a member again.";
   const question = { title: `Forget ${name}?`, text, yes: "Forget" };
-  return change(question, `forget?node=${encodeURIComponent(node)}`, () => ({ text: `${name} is forgotten.` }));
+  return change(() => question, `forget?node=${encodeURIComponent(node)}`, () => ({ text: `${name} is forgotten.` }));
 }
 
 /**

@@ -105,3 +105,18 @@ test("a leave warns of the queued jobs, and reports all that has gone wrong", { 
     await close.click();
   }
 });
+
+test("an open question follows the number of jobs", { skip: SKIP }, async (t) => {
+  const mock = new Mock();
+  const page = await pageOf(t, mock);
+  await page.getByRole("button", { name: "Leave…" }).click();
+  for (const messages of [3, 500]) {
+    mock.topics = () => [topic("jobs", 0, { routing: "queue", queued: { messages, bytes: 1 } })];
+    await page.locator("#confirm-text", { hasText: `Its queues have ${messages} jobs` }).waitFor();
+  }
+  await page.getByRole("button", { name: "Leave", exact: true }).click();
+  await page.getByRole("button", { name: "Close" }).waitFor();
+  mock.topics = () => [topic("later", 0)];
+  await page.locator("#topics-rows").getByText("later").waitFor();
+  assert.equal(await page.locator("#confirm-text").textContent(), "The node has left the cluster.");
+});
