@@ -268,3 +268,28 @@ test("a phone and a reader of the screen get all of it", { skip: SKIP }, async (
   await page.close();
   await mock.stop();
 });
+
+test("no long word makes the page wider than a phone", { skip: SKIP }, async () => {
+  const mock = new Mock();
+  const word = "W".repeat(200);
+  const failures = [{ address: word, reason: word }];
+  const long = { name: word, tags: { [word]: word }, addresses: [word] };
+  mock.members = [member(0, long), member(1, { ...long, through: member(0).node }), member(2, { ...long, standing: "failed", failures })];
+  mock.others = [mock.members.map((it, index) => ({ ...it, self: index === 1 }))];
+  mock.topics = () => [topic(word, 1, { blocked: true })];
+  mock.refusals = [{ address: word, node: null, by_peer: false, reason: word, count: 1, age_seconds: 1 }];
+  mock.history = [{ event: "failed", at_ms: 1, node: member(2).node, name: word }];
+  const { page } = await open(browser, await mock.start(), { viewport: { width: 320, height: 640 } });
+  for (const part of ["#subtitle", "#attention", "#events", "#members-rows", "#topics-rows", "#refusals-rows"]) {
+    await page.locator(part, { hasText: "WWW" }).waitFor({ state: "attached" });
+  }
+  await page.locator("#views", { hasText: "see it differently" }).waitFor();
+  // A section is laid out only when it is in sight.
+  for (const section of await page.locator("section:visible").all()) {
+    await section.scrollIntoViewIfNeeded();
+    assert.equal(await section.evaluate((it) => it.scrollWidth - it.clientWidth), 0, String(await section.getAttribute("id")));
+  }
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
+  await page.close();
+  await mock.stop();
+});
