@@ -52,7 +52,9 @@ export function problems(known) {
   // The page knows names and reasons that metrics lack. Where it has none, the rule speaks for itself.
   const explained = new Set(detailed.flatMap((it) => it.explains ?? []));
   const alerts = alertProblems(known.alerts).filter((it) => it.rule === undefined || !explained.has(it.rule));
-  const found = [...alerts, ...detailed];
+  // All else is from before, and a process that has ended has none of those problems.
+  const down = alerts.filter((it) => it.rule === "RumormillDown");
+  const found = down.length > 0 ? down : [...alerts, ...detailed];
   return [...found.filter((it) => it.level === "bad"), ...found.filter((it) => it.level === "warn")];
 }
 
@@ -71,9 +73,9 @@ function alertProblems(alerts) {
  */
 function joinProblems({ process, status }) {
   const failed = (status?.join_attempts ?? []).filter((it) => it.reason !== null).slice(0, MAX_JOIN_ATTEMPTS);
-  if (process?.ready !== false) return [];
+  if (process?.ready !== false || !status?.joining) return [];
   if (failed.length === 0) {
-    if (status?.looking === undefined) return [];
+    if (status.looking === undefined) return [];
     return [{ level: "warn", text: "This node is still looking for its cluster.", advice: plain(status.looking), explains: ["RumormillNotReady"] }];
   }
   const advice = failed.map((it) => `${plain(it.address)}: ${plain(it.reason ?? "")}`).join("\n");

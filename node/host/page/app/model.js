@@ -62,6 +62,7 @@ import { compareNames, plain } from "./format.js";
  * @property {Record<string, Transport>} transports
  * @property {Refusal[]} [refusals]
  * @property {{ what: string, reason: string, age_seconds: number }[]} [incidents]
+ * @property {boolean} [joining]
  * @property {string} [looking] what the node waits for while it looks for its cluster
  * @property {{ address: string, reason: string | null }[]} [join_attempts]
  * @property {{ source: string, problem: string | null }[]} [sources]

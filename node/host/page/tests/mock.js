@@ -82,6 +82,8 @@ export class Mock {
   /** The attempts to join of GET /status. The node is ready unless the first one has failed. */
   looking = /** @type {string | undefined} */ (undefined);
   joinAttempts = /** @type {{ address: string, reason: string | null }[]} */ ([]);
+  /** Whether a node that is not ready is in its cluster, as it is while it leaves. */
+  hasJoined = false;
   /** The page of GET /metrics. */
   metrics = "rumormill_ready 1\n";
   /** What was changed: method, path and query. */
@@ -248,7 +250,7 @@ export class Mock {
         return {
           ...{ node: this.members[0]?.node, name: this.members[0]?.name, cluster: "made-up", join_attempts: this.joinAttempts },
           looking: this.looking,
-          joining: !process.ready || undefined,
+          joining: (!process.ready && !this.hasJoined) || undefined,
           ...{ transports: { tcp: transport }, refusals: this.refusals },
         };
       default:

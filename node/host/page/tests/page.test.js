@@ -269,6 +269,21 @@ test("a phone and a reader of the screen get all of it", { skip: SKIP }, async (
   await mock.stop();
 });
 
+test("of a process that has ended, the page says only that it does not answer", { skip: SKIP }, async () => {
+  for (const joinAttempts of [[], [{ address: "tcp://10.0.0.9:7946", reason: "no answer" }]]) {
+    // A process is not ready while it leaves.
+    const mock = Object.assign(new Mock(), { metrics: "rumormill_ready 0\n", joinAttempts });
+    const { page } = await open(browser, await mock.start());
+    const attention = page.locator("#attention li > span");
+    await attention.filter({ hasText: /takes no work|cannot join/ }).waitFor();
+    mock.setDown(true);
+    await attention.filter({ hasText: "does not answer" }).waitFor();
+    assert.deepEqual(await attention.allTextContents(), ["member-0 does not answer on /metrics."]);
+    await page.close();
+    await mock.stop();
+  }
+});
+
 test("no long word makes the page wider than a phone", { skip: SKIP }, async () => {
   const mock = new Mock();
   const word = "W".repeat(200);
@@ -290,6 +305,17 @@ test("no long word makes the page wider than a phone", { skip: SKIP }, async () 
     assert.equal(await section.evaluate((it) => it.scrollWidth - it.clientWidth), 0, String(await section.getAttribute("id")));
   }
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
+  await page.close();
+  await mock.stop();
+});
+
+test("a node that is in its cluster and not ready has no problem with joining", { skip: SKIP }, async () => {
+  const joinAttempts = [{ address: "tcp://10.0.0.9:7946", reason: "no answer" }];
+  const mock = Object.assign(new Mock(), { metrics: "rumormill_ready 0\n", joinAttempts, hasJoined: true });
+  const { page } = await open(browser, await mock.start());
+  const attention = page.locator("#attention li > span");
+  await attention.first().waitFor();
+  assert.deepEqual(await attention.allTextContents(), ["member-0 listens, but takes no work in its cluster."]);
   await page.close();
   await mock.stop();
 });
