@@ -1,7 +1,7 @@
 //! The live page, as the node and `rumormill dashboard` serve it.
 
 use std::{
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
 };
 
@@ -13,15 +13,20 @@ use crate::program::{
     process::{DEADLINE, Process},
 };
 
-/// Sends a request with these headers, and returns the whole response.
-fn send(addr: SocketAddr, line: &str, headers: &[&str]) -> String {
+/// Sends a request with these headers, and returns its conn.
+fn request(addr: SocketAddr, line: &str, headers: &[&str]) -> TcpStream {
     let mut stream = TcpStream::connect(addr).expect("a conn");
     stream.set_read_timeout(Some(DEADLINE)).expect("a deadline");
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
     let request = format!("{line} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).expect("a request");
+    stream
+}
+
+/// Sends a request with these headers, and returns the whole response.
+fn send(addr: SocketAddr, line: &str, headers: &[&str]) -> String {
     let mut response = String::new();
-    stream.read_to_string(&mut response).expect("a response in UTF-8");
+    request(addr, line, headers).read_to_string(&mut response).expect("a response in UTF-8");
     response
 }
 
@@ -92,6 +97,13 @@ async fn the_dashboard_opens_once_and_only_for_its_own_page() {
         assert!(get("members").contains(r#""name":"shown""#));
         assert!(get("views/0").contains(r#""name":"shown""#));
         assert!(get("metrics").contains("rumormill_ready 1"));
+        let events = request(addr, &format!("GET {folder}events"), &[&host, &cookie]);
+        let mut lines = BufReader::new(events).lines();
+        assert!(
+            lines.any(|line| line.expect("a heartbeat in time") == " "),
+            "the stream has ended"
+        );
+        drop(lines);
         for path in ["brokers", "views/1", "nothing"] {
             assert_eq!(status(&get(path)), "404", "{path}");
         }

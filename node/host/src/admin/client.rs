@@ -64,7 +64,7 @@ pub struct Client {
 #[derive(Debug)]
 pub struct Lines {
     place: AdminAddr,
-    body: Incoming,
+    pub(super) body: Incoming,
     buffer: BytesMut,
     /// The bytes of the buffer that have no newline.
     searched: usize,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -100,8 +100,7 @@ impl Proxy {
         let client = with_token(&self.client, token).map_err(failure)?;
         if path == "/events" {
             let lines = client.follow(&format!("{path}?{query}")).await.map_err(failure)?;
-            let body = LineStream::new(lines).boxed_unsync();
-            return Ok(stream_response(body));
+            return Ok(stream_response(EventStream(lines).boxed_unsync()));
         }
         if path == "/metrics" {
             let page = client.get(path).await.map_err(failure)?;
@@ -186,21 +185,10 @@ fn failure(error: ClientError) -> HttpError {
     HttpError::new(status.unwrap_or(StatusCode::BAD_GATEWAY), with_causes(&error))
 }
 
-/// Passes on the lines of an event stream, until it ends.
-struct LineStream {
-    /// `None` after the end.
-    next: Option<NextLine>,
-}
+/// Passes on an event stream until it ends, with the heartbeats that the page waits for.
+struct EventStream(Lines);
 
-type NextLine = Pin<Box<dyn Future<Output = (Option<Bytes>, Lines)> + Send>>;
-
-impl LineStream {
-    fn new(lines: Lines) -> Self {
-        Self { next: Some(Box::pin(next_line(lines))) }
-    }
-}
-
-impl hyper::body::Body for LineStream {
+impl hyper::body::Body for EventStream {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -208,21 +196,8 @@ impl hyper::body::Body for LineStream {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some(future) = &mut self.next else { return Poll::Ready(None) };
-        let Poll::Ready((line, lines)) = future.as_mut().poll(context) else {
-            return Poll::Pending;
-        };
-        self.next = line.is_some().then(|| -> NextLine { Box::pin(next_line(lines)) });
-        Poll::Ready(line.map(|line| {
-            let mut bytes = BytesMut::from(line);
-            bytes.extend_from_slice(b"\n");
-            Ok(Frame::data(bytes.freeze()))
-        }))
+        Pin::new(&mut self.0.body).poll_frame(context).map(|frame| frame?.ok().map(Ok))
     }
-}
-
-async fn next_line(mut lines: Lines) -> (Option<Bytes>, Lines) {
-    (lines.next().await, lines)
 }
 
 /// The JSON that the page reads. Besides events and metrics, it needs nothing else of the admin API.
