@@ -65,12 +65,46 @@ export async function post(path) {
 }
 
 /**
- * Reads the events of the node, from the oldest that it has kept, until the stream ends.
+ * Reads the events of the node, from the oldest that it has kept, until the stream ends or is silent.
+ *
+ * A browser opens only six connections to a server. So all tabs with the same token share the newest stream.
+ * @param {(events: NodeEvent[]) => void} take gets no events for a heartbeat
+ */
+export async function followShared(take) {
+  const tabs = new BroadcastChannel(`${TOKEN} ${storedToken()}`);
+  const own = Date.now() + Math.random();
+  const connection = new AbortController();
+  const { promise: ended, resolve: end } = Promise.withResolvers();
+  let newest = own;
+  let silence = setTimeout(end, SILENCE_TIMEOUT);
+  const receive = (/** @type {{ stream: number, events: NodeEvent[] }} */ { stream, events }) => {
+    if (stream > newest && events[0]?.event === "node") newest = stream;
+    if (stream !== newest) return;
+    if (stream !== own) connection.abort();
+    clearTimeout(silence);
+    silence = setTimeout(end, SILENCE_TIMEOUT);
+    take(events);
+  };
+  const share = (/** @type {NodeEvent[]} */ events) => {
+    tabs.postMessage({ stream: own, events });
+    receive({ stream: own, events });
+  };
+  tabs.onmessage = (message) => receive(message.data);
+  // A frozen tab could not give way to a newer stream.
+  document.addEventListener("freeze", end, { signal: connection.signal });
+  const endOwn = () => newest === own && end(null);
+  follow(share, connection.signal, `history=${WHOLE_HISTORY}&max_payload=${MAX_PAYLOAD}`).then(endOwn, endOwn);
+  await ended;
+  connection.abort();
+  tabs.close();
+}
+
+/**
  * @param {(events: NodeEvent[]) => void} take gets the events that have come together
  * @param {AbortSignal} signal
- * @param {string} [query]
+ * @param {string} query
  */
-export async function follow(take, signal, query = `history=${WHOLE_HISTORY}&max_payload=${MAX_PAYLOAD}`) {
+async function follow(take, signal, query) {
   const response = await send("GET", `events?${query}`, signal);
   const body = (await checked(response)).body;
   if (body === null) return;
@@ -79,8 +113,7 @@ export async function follow(take, signal, query = `history=${WHOLE_HISTORY}&max
   for (let part = await reader.read(); !part.done; part = await reader.read()) {
     const lines = (rest + part.value).split("\n");
     rest = lines.pop() ?? "";
-    const events = lines.filter((line) => line !== "").map((line) => JSON.parse(line));
-    if (0 < events.length) take(events);
+    take(lines.filter((line) => line !== "").map((line) => JSON.parse(line)));
   }
 }
 
@@ -174,6 +207,8 @@ const WHOLE_HISTORY = 100_000;
 // The bytes of each payload in the stream. Whole payloads would hold up the events on a slow link.
 const MAX_PAYLOAD = 2048;
 const READ_TIMEOUT = 10_000;
+// A quiet stream has a heartbeat every 2 s.
+const SILENCE_TIMEOUT = 6000;
 const PAYLOAD_TIMEOUT = 60_000;
 // Longer than a node waits for its program to reload.
 const CHANGE_TIMEOUT = 75_000;

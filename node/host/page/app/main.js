@@ -1,6 +1,6 @@
 // The live page: keeps reading, follows the events, and does what the operator asks for.
 
-import { Refused, follow, post, storedToken } from "./api.js";
+import { Refused, followShared, post, storedToken } from "./api.js";
 import { names } from "./attention.js";
 import { askForToken, confirmed, tell } from "./dialogs.js";
 import { byId, update } from "./elements.js";
@@ -19,8 +19,8 @@ const state = new State();
 const events = new EventList();
 const choices = { members: new Choice(), topics: new Choice() };
 const opened = Date.now();
-/** Ends the stream of events when nothing answers any more. */
-let stream = new AbortController();
+/** When the last event or heartbeat has come. */
+let heardAt = opened;
 /** @type {number | null} */
 let lostSince = null;
 /** Ends the current wait, so that the page is read again at once. */
@@ -71,17 +71,12 @@ function renewToken(wasAccepted) {
   return askForToken(wasAccepted ? "The token was replaced. Enter the new one." : refusal, hasData);
 }
 
-/** Follows the events, and begins again when the stream breaks. */
+/** Follows the events, and begins again when the stream breaks or is silent. */
 async function followEvents() {
   for (;;) {
-    try {
-      // A broker has no events, but a node may take its address.
-      if (state.isNode) await follow(takeEvents, stream.signal);
-    } catch {
-      // The page is read at the same time, and says what is wrong.
-    }
+    // A broker has no events, but a node may take its address.
+    if (state.isNode) await followShared(takeEvents);
     await new Promise((resolve) => setTimeout(resolve, EVENTS_RETRY_INTERVAL));
-    if (stream.signal.aborted) stream = new AbortController();
   }
 }
 
@@ -89,6 +84,7 @@ async function followEvents() {
  * @param {NodeEvent[]} all
  */
 function takeEvents(all) {
+  heardAt = Date.now();
   for (const head of all.filter((event) => event.event === "node")) {
     // The history follows.
     events.restart(head);
@@ -141,9 +137,10 @@ function connected() {
   lostSince = null;
   byId("lost").hidden = true;
   document.body.classList.remove("stale");
-  const isReady = state.process?.ready ?? true;
-  setText(byId("connection"), isReady ? "connected" : "not ready");
-  setAttribute(byId("connection"), "class", isReady ? "state-good" : "state-bad");
+  const isSilent = state.isNode && Date.now() - heardAt > EVENTS_TIMEOUT;
+  const text = isSilent ? "events are interrupted" : state.process?.ready === false ? "not ready" : "connected";
+  setText(byId("connection"), text);
+  setAttribute(byId("connection"), "class", text === "connected" ? "state-good" : "state-bad");
   if (isBack) byId("announcer").textContent = "connected again";
 }
 
@@ -160,7 +157,6 @@ function showOverdue(since) {
  * @param {number} wait
  */
 function lost(error, wait) {
-  if (lostSince === null) stream.abort();
   lostSince ??= Date.now();
   state.disconnected();
   showProblems(state);
@@ -299,6 +295,8 @@ const HIDDEN_INTERVAL = 15_000;
 const MAX_RETRY_INTERVAL = 10_000;
 const EVENTS_INTERVAL = 250;
 const EVENTS_RETRY_INTERVAL = 2000;
+// Longer than a tab needs to take over the stream of a closed one.
+const EVENTS_TIMEOUT = 10_000;
 const ANNOUNCE_INTERVAL = 1500;
 const MAX_ANNOUNCED = 5;
 // Longer than a node waits for the tags of its members.

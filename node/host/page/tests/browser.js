@@ -26,7 +26,7 @@ export function launch() {
 
 /**
  * Opens a page that fails the test if it breaks its security policy or throws.
- * @param {Browser} browser
+ * @param {{ newPage(options?: object): Promise<Page> }} browser or one of its contexts
  * @param {string} url
  * @param {Parameters<Browser["newPage"]>[0]} [options]
  * @returns {Promise<{ page: Page, problems: string[] }>}

@@ -42,3 +42,24 @@ export async function pageAt(t, url) {
   });
   return page;
 }
+
+/**
+ * Starts a mock and opens its page in several tabs, which share their connections to a server.
+ * @param {TestContext} t
+ * @param {Mock} mock
+ * @param {number} count
+ * @returns {Promise<Page[]>}
+ */
+export async function tabsOf(t, mock, count) {
+  const url = await mock.start();
+  t.after(() => mock.stop());
+  const context = await browser.newContext();
+  t.after(() => context.close());
+  const tabs = [];
+  while (tabs.length < count) {
+    const { page, problems } = await open(context, url);
+    t.after(() => assert.deepEqual(problems, []));
+    tabs.push(page);
+  }
+  return tabs;
+}
