@@ -61,5 +61,5 @@ async fn a_client_that_cannot_connect_prints_no_password() {
     // The unknown option fails the dial before anything is sent.
     let addr = "tcp://127.0.0.1:1?unknown=1&proxy=http://bob:hunter2@127.0.0.1:1";
     let text = format!("{:?}", rumormill::broker::connect(addr).await.unwrap_err());
-    assert!(text.contains("bob:(hidden)") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("(hidden)@") && !text.contains("hunter2"), "{text}");
 }

@@ -11,8 +11,7 @@ use std::{
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use crate::{
-    AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_password,
-    passwords::has_split_password,
+    AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_login, passwords::has_split_password,
 };
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
@@ -164,10 +163,10 @@ impl Addr {
         Self { extra: Extra::of(options, self.resolved_name().cloned()), ..self.clone() }
     }
 
-    /// Returns the text form for errors, logs and statuses: with `(hidden)` in place of the password of a URL.
+    /// Returns the text form for errors, logs and statuses: with `(hidden)` in place of all that may be a login.
     /// `Display` keeps the password, so that its text can be parsed again.
     pub fn redacted(&self) -> String {
-        hide_password(&self.to_string()).into_owned()
+        hide_login(&self.to_string()).into_owned()
     }
 
     /// Returns an [`Error::Address`] about this address, for the transport that interprets `rest`.
@@ -367,7 +366,7 @@ impl FromStr for Addr {
         }
         Self::parse(text).map_err(|problem| {
             // A problem quotes parts of the text, which may be parts of a password.
-            let problem = match hide_password(text) {
+            let problem = match hide_login(text) {
                 Cow::Borrowed(_) => problem,
                 Cow::Owned(hidden) => Self::parse(&hidden).err().unwrap_or_else(|| {
                     "has a password that is too long, or has a character to percent-encode".into()

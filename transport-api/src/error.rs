@@ -2,7 +2,7 @@
 
 use std::{fmt, io, time::Duration};
 
-use crate::{Addr, LocalFault, hide_password, hide_passwords};
+use crate::{Addr, LocalFault, hide_login, hide_password, hide_passwords};
 
 /// The result of a call of the contract.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -281,7 +281,7 @@ impl Error {
     /// Creates an [`Error::Address`] about `addr`, which is shortened and escaped because it may
     /// come from a peer.
     pub fn address(addr: impl AsRef<str>, problem: impl Into<String>) -> Self {
-        let addr = excerpt(addr.as_ref()).into();
+        let addr = excerpt(&hide_login(addr.as_ref())).into();
         Self::Address { addr, problem: problem.into().into() }
     }
 

@@ -1,42 +1,34 @@
 //! Finds the passwords of URLs, so that errors, logs and statuses can leave them out.
 //!
 //! A text with a password is often one that could not be parsed, since the password has a character that needs
-//! encoding. So this follows no grammar, and hides too much rather than too little.
+//! encoding. So this follows no grammar: it hides all between the scheme and the last `@`.
 
 use std::{borrow::Cow, net::Ipv4Addr, ops::Range};
 
-/// Returns one value with `(hidden)` in place of each password, as in `http://bob:(hidden)@proxy:3128`. The URL may
-/// be an option of another one, and may be percent-encoded.
+/// Returns a text that was meant as an address with `(hidden)` in place of all that may be a login, as in
+/// `http://(hidden)@proxy:3128`. The login may be in an option, and may be percent-encoded.
+#[doc(hidden)]
+pub fn hide_login(addr: &str) -> Cow<'_, str> {
+    let Some(at) = find_last(addr, AT_SIGNS) else { return addr.into() };
+    let scheme = addr[..at.start].split_once(':').filter(|(_, rest)| rest.starts_with("//"));
+    let start = scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len());
+    if start == at.start {
+        return addr.into();
+    }
+    format!("{}(hidden){}", &addr[..start], &addr[at.start..]).into()
+}
+
+/// Does the same for a value that may be anything. Without a colon before the `@`, it is a name or a path, and stays.
 #[doc(hidden)]
 pub fn hide_password(value: &str) -> Cow<'_, str> {
-    if !may_have_password(value) {
-        return value.into();
-    }
-    // The offsets in both texts are the same.
-    let lower = value.to_ascii_lowercase();
-    let mut shown = String::new();
-    let mut copied = 0;
-    let mut start = 0;
-    let mut scheme = None;
-    loop {
-        let rest = &lower[start..];
-        let separator = find_first(rest, SCHEME_ENDS);
-        let part = &rest[..separator.as_ref().map_or(rest.len(), |it| it.start)];
-        if let Some(password) = find_password(scheme, part) {
-            shown.extend([&value[copied..start + password.start], "(hidden)"]);
-            copied = start + password.end;
-        }
-        let Some(separator) = separator else { break };
-        scheme = part.rsplit(|c: char| !c.is_ascii_alphanumeric() && !"+-".contains(c)).next();
-        start += separator.end;
-    }
-    if shown.is_empty() { value.into() } else { (shown + &value[copied..]).into() }
+    let before = find_last(value, AT_SIGNS).map_or("", |at| &value[..at.start]);
+    if COLONS.iter().any(|colon| before.contains(colon)) { hide_login(value) } else { value.into() }
 }
 
 /// As [`hide_password`], for each word of a message or each string of a line of JSON.
 #[doc(hidden)]
 pub fn hide_passwords(text: &str) -> Cow<'_, str> {
-    if !may_have_password(text) {
+    if find_last(text, AT_SIGNS).is_none() {
         return text.into();
     }
     let mut is_escaped = false;
@@ -90,65 +82,9 @@ fn host_of_login<'a>(begin: &str, later: &'a str) -> Option<&'a str> {
     after.split(['/', '?', '&']).next()
 }
 
-fn may_have_password(text: &str) -> bool {
-    AT_SIGNS.iter().any(|sign| text.contains(sign))
-}
-
-/// Returns the password in what follows a scheme, or in a text without one.
-fn find_password(scheme: Option<&str>, part: &str) -> Option<Range<usize>> {
-    let at = find_last(part, AT_SIGNS)?;
-    let (user, host) = (&part[..at.start], &part[at.end..]);
-    let skipped = scheme.and_then(|_| end_of_host(user, host)).unwrap_or(0);
-    let colon = find_first(&user[skipped..], COLONS);
-    let start = match (scheme, colon) {
-        (Some(_), Some(colon)) => skipped + colon.end,
-        (Some(scheme), None)
-            if skipped == 0
-                && takes_token(scheme)
-                && (has_port(host) || !user.contains(['?', '/'])) =>
-        {
-            0
-        }
-        // Without the port, it may be the name in a certificate, as in `name:bob@example.com`.
-        (None, Some(colon)) if has_port(host) && !user.contains(char::is_whitespace) => colon.end,
-        _ => return None,
-    };
-    (start < at.start).then_some(start..at.start)
-}
-
-/// Returns the end of a host and its port in the text before an `@`. That sign is then in a path or an option, as
-/// in `ws://host:80/@team`, or is the scope 40 of an IPv6 address.
-fn end_of_host(before: &str, after: &str) -> Option<usize> {
-    let end = before.find(|c: char| "/?,".contains(c) || c.is_whitespace());
-    if before.starts_with('[') {
-        return end.or(Some(before.len()));
-    }
-    let (host_port, rest) = before.split_at(end?);
-    let (host, port) = host_port.split_once(':')?;
-    // A password may begin like a port, so the rest has to show that this is none.
-    let is_no_password = match rest.split_at_checked(1) {
-        Some(("/", path)) => path.is_empty() || is_surely_host(host) || host.contains('.'),
-        Some(("?", options)) => {
-            let has_file_or_login = options
-                .split_once('=')
-                .is_some_and(|(_, it)| it.starts_with('/') || it.contains(':'));
-            has_file_or_login
-                || is_surely_host(host)
-                || (host.contains('.') && options.contains('='))
-        }
-        _ => true,
-    };
-    end.filter(|_| port.parse::<u16>().is_ok() && !has_port(after) && is_no_password)
-}
-
 /// Whether no user would have this name.
 fn is_surely_host(name: &str) -> bool {
     name == "localhost" || name.parse::<Ipv4Addr>().is_ok()
-}
-
-/// Whether a user without a password is a token. For other schemes it is a name or a public key.
-fn takes_token(scheme: &str) -> bool {
-    ["http", "nats", "socks", "tls", "ws"].iter().any(|known| scheme.contains(known))
 }
 
 fn has_port(host: &str) -> bool {
@@ -156,20 +92,14 @@ fn has_port(host: &str) -> bool {
     find_last(host, COLONS).is_some_and(is_port)
 }
 
-fn find_first(text: &str, forms: [&str; 3]) -> Option<Range<usize>> {
-    let find = |form: &str| text.find(form).map(|start| start..start + form.len());
-    forms.into_iter().filter_map(find).min_by_key(|found| found.start)
-}
-
-fn find_last(text: &str, forms: [&str; 3]) -> Option<Range<usize>> {
+fn find_last(text: &str, forms: &[&str]) -> Option<Range<usize>> {
     let find = |form: &str| text.rfind(form).map(|start| start..start + form.len());
-    forms.into_iter().filter_map(find).max_by_key(|found| found.start)
+    forms.iter().copied().filter_map(find).max_by_key(|found| found.start)
 }
 
 // Each as it is, encoded, and encoded again as the option of an address.
-const AT_SIGNS: [&str; 3] = ["@", "%40", "%2540"];
-const COLONS: [&str; 3] = [":", "%3a", "%253a"];
-const SCHEME_ENDS: [&str; 3] = ["://", "%3a%2f%2f", "%253a%252f%252f"];
+const AT_SIGNS: &[&str] = &["@", "%40", "%2540"];
+const COLONS: &[&str] = &[":", "%3a", "%3A", "%253a", "%253A"];
 
 #[cfg(test)]
 mod tests {
@@ -177,35 +107,32 @@ mod tests {
     use crate::{Addr, HostPort, excerpt};
 
     #[test]
-    fn passwords_are_hidden_in_any_form() {
-        for pattern in [
-            "nats://bob:*@hub:7422",
-            "nats://*@hub",
-            "nats://a:*@one,nats://b:*@two",
-            "ws://a:1?proxy=http://bob:*@proxy:3128&b=c",
-            "ws://a:1?proxy=http%3A%2F%2Fbob%3A*%40proxy",
-            "ws://a:1?proxy=http://bob%253A*%2540proxy",
-            "ws://a:1?proxy=bob:*@proxy",
-            "ws://[::1]:1?proxy=bob:*@proxy",
-            "bob:*@proxy:3128",
+    fn all_up_to_the_last_at_sign_is_hidden() {
+        for (pattern, shown) in [
+            ("nats://bob:*@hub:7422", "nats://(hidden)@hub:7422"),
+            ("nats://*@hub", "nats://(hidden)@hub"),
+            ("own://*@hub", "own://(hidden)@hub"),
+            ("nats://a:*@one,nats://b:*@two", "nats://(hidden)@two"),
+            ("ws://a:1?proxy=http://bob:*@proxy:3128&b=c", "ws://(hidden)@proxy:3128&b=c"),
+            ("ws://a:1?proxy=http%3A%2F%2Fbob%3A*%40proxy", "ws://(hidden)%40proxy"),
+            ("ws://a:1?proxy=http://bob%253A*%2540proxy", "ws://(hidden)%2540proxy"),
+            ("http%3A%2F%2F*%40proxy", "(hidden)%40proxy"),
+            ("bob:*@proxy", "(hidden)@proxy"),
         ] {
-            for password in ["hunter2", "hü%40nter", "hun@ter"] {
-                let text = pattern.replace('*', password);
-                assert_eq!(hide_password(&text), pattern.replace('*', "(hidden)"));
+            for password in ["hunter2", "hü%40nter", "hun@ter", "12/ab", "12?a=b", "a b\"#://c"] {
+                assert_eq!(hide_password(&pattern.replace('*', password)), shown);
             }
         }
-        assert_eq!(hide_password("x://bob:a b\"/?#:c@host"), "x://bob:(hidden)@host");
-        assert_eq!(hide_password("nats://to?k/en@hub:7422"), "nats://(hidden)@hub:7422");
-        assert_eq!(hide_password("x://bob:12/ab@host:1"), "x://bob:(hidden)@host:1");
+        assert_eq!(hide_login("token@hub"), "(hidden)@hub");
     }
 
     #[test]
-    fn a_password_that_begins_like_a_port_is_hidden() {
-        for password in ["12/hunter2", "12/a:hunter2", "12/hunter2/", "12?hunter2", "12?a=hunter2"]
-        {
-            for host in ["localhost", "hub.example", "hub:1"] {
-                let text = format!("nats://bob:{password}@{host}");
-                assert_eq!(hide_password(&text), format!("nats://bob:(hidden)@{host}"));
+    fn no_error_of_an_address_shows_its_token() {
+        for token in ["Xk3vT8", "Xk3vT8/mq9z", "Xk3vT8?mq9z", "bob:Xk3vT8", "bob:12?a=Xk3vT8"] {
+            for scheme in ["tcp://", ""] {
+                let parsed = format!("{scheme}{token}@localhost").parse::<Addr>();
+                let shown = format!("{parsed:?} {:?}", parsed.as_ref().map(HostPort::parse));
+                assert!(!shown.contains("Xk3vT8") && !shown.contains("mq9z"), "{shown}");
             }
         }
     }
@@ -261,30 +188,20 @@ mod tests {
     #[test]
     fn other_texts_stay() {
         for text in [
-            "own://key@host:1",
             "unix://@name",
-            "name:bob@example.com",
-            "stdio://ssh?args=bob@host",
-            "ws://example.com/@team",
-            "ws://example.com:80/@team",
-            "ws://example.com:80/team/@ops",
-            "nats://hub:7422?auth=/run/credentials/broker@a.service/hub",
-            "tcp://[fe80::1%40]:1",
-            "ws://[fe80::1%2540]:1",
-            "tcp://a:1,node1abc@tcp://b:1",
+            "app@host:1",
+            "/run/credentials/broker@a.service/hub",
             "tcp://a:1 refuses bob@example.com",
             r#"{"address":"tcp://a:1","name":"a@b"}"#,
         ] {
             assert_eq!(hide_passwords(text), text);
         }
-        let sentence = "see http://a:1 or ask bob@example.com";
-        assert_eq!(excerpt(sentence), sentence);
     }
 
     #[test]
     fn errors_and_debug_forms_of_addresses_show_no_password() {
         let long = format!("tcp://bob:{}@host:1", "hunter2".repeat(20));
-        assert_eq!(excerpt(&long), "tcp://bob:(hidden)@host:1");
+        assert_eq!(excerpt(&long), "tcp://(hidden)@host:1");
         for password in ["hunter2", "a?hunter2", "a hunter2", "%hunter2", "a/hunter2"] {
             for host in ["host", "host:1", "[::1]:1"] {
                 let parsed = format!("tcp://bob:{password}@{host}").parse::<Addr>();

@@ -136,5 +136,5 @@ fn no_status_shows_the_password_of_a_valid_configuration() {
     }
     node.signal(Signal::TERM);
     shown += &format!("{:?}", node.finish());
-    assert!(shown.contains("bob:(hidden)@") && !shown.contains("hunter2"), "{shown}");
+    assert!(shown.contains("(hidden)@") && !shown.contains("hunter2"), "{shown}");
 }
