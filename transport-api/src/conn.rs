@@ -1,5 +1,9 @@
 //! Open connections, their two halves, and the targets of dials.
 
+use std::sync::Arc;
+
+use tokio::sync::SetOnce;
+
 use crate::{Addr, Caps, Error, NodeId, Result};
 
 /// An open connection. Destructure it, and move each half to where it is used.
@@ -50,12 +54,39 @@ pub struct Info {
     /// where that is. That holds for a proxy that has sent the PROXY protocol, and for every conn that a
     /// listener for browsers accepts, since it cannot recognize a proxy.
     pub forwarded: bool,
+    /// Says when the dialer should replace the conn. Only a dialled conn that rests on certificates of an
+    /// authority has one.
+    pub renewal: Option<Renewal>,
+}
+
+/// A transport's request to replace a conn that it will have to close, as when a certificate is about to expire.
+///
+/// The conn still works. Its user dials again, and closes it once nothing is in flight. Clones share the request.
+#[derive(Clone, Debug, Default)]
+pub struct Renewal(Arc<SetOnce<()>>);
+
+impl Renewal {
+    /// Makes the renewal due.
+    pub fn request(&self) {
+        // An error means that it is due already.
+        self.0.set(()).ok();
+    }
+
+    /// Whether the conn should be replaced now.
+    pub fn is_due(&self) -> bool {
+        self.0.initialized()
+    }
+
+    /// Waits until the conn should be replaced. Cancel-safe.
+    pub async fn due(&self) {
+        self.0.wait().await;
+    }
 }
 
 impl Info {
     /// Creates the info of a conn without a verified identity and without early data.
     pub fn new(local: Addr, remote: Addr, caps: Caps) -> Self {
-        Self { local, remote, proof: None, caps, early: false, forwarded: false }
+        Self { local, remote, proof: None, caps, early: false, forwarded: false, renewal: None }
     }
 }
 

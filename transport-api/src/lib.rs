@@ -15,7 +15,7 @@
 //! | subject | types |
 //! |---|---|
 //! | where to dial or listen | [`Addr`], [`AddrInfo`], [`Options`], [`Target`], [`Expect`] |
-//! | an open connection | [`Conn`], [`Info`], [`Caps`], [`PeerIdentity`] |
+//! | an open connection | [`Conn`], [`Info`], [`Caps`], [`PeerIdentity`], [`Renewal`] |
 //! | messages | [`Batch`], [`ReceivedBatch`], [`Idempotent`] |
 //! | failures | [`Error`] |
 //! | choice at run time | [`Factory`], [`Context`], [`submit!`], [`AnyTransport`] |
@@ -236,7 +236,7 @@ pub use addr_info::{AddrInfo, IpProtocol, NameLookup};
 pub use addr_syntax::AddrSyntax;
 pub use batch::{Batch, Message};
 pub use caps::{Caps, Delivery, End};
-pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Target};
+pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Renewal, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt};
 pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
@@ -245,7 +245,7 @@ pub use local_fault::LocalFault;
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
 #[doc(hidden)]
-pub use passwords::{hide_password, hide_passwords};
+pub use passwords::{hide_login, hide_password, hide_passwords};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 #[doc(inline)]
 pub use rumormill_primitives::with_causes;
