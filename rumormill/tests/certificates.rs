@@ -2,6 +2,8 @@
 #![cfg(all(feature = "default", unix))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod open_conns;
+
 use std::{fs, os::unix::fs::symlink, path::PathBuf, sync::Arc, time::Duration};
 
 use rumormill::{

@@ -140,14 +140,16 @@ fn begin(
     let search = full_mtu_hosts.search(key.remote.ip());
     let client =
         if context.early.is_some() { clients.early(search) } else { clients.usual(search) };
+    let watch = context.inner.tls.watch();
     let connecting = socket.endpoint().connect_with(client, key.remote, &key.server_name);
     let connecting =
         connecting.map_err(|error| failure::of_connect(&context.target.addr, &error))?;
     let local = addr(local)?;
     let full_mtu_hosts = full_mtu_hosts.clone();
     let mtu = settings.mtu;
-    let share =
-        move |connection| SharedConnection::dialled(connection, local, lease, full_mtu_hosts, mtu);
+    let share = move |connection| {
+        SharedConnection::dialled(connection, local, lease, full_mtu_hosts, mtu, watch)
+    };
     Ok(match context.early.clone() {
         Some(early) => Attempt::begin(early.connect(connecting), settings.handshake, share),
         None => Attempt::begin(connecting, settings.handshake, share),

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use quinn::{Connection, ConnectionError, Endpoint, Incoming};
-use rumormill_identity::tls::Tls;
+use rumormill_identity::tls::{CertificateWatch, Tls};
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_transport_api::{Counters, PeerIdentity, Result};
 use tokio::{
@@ -25,7 +25,7 @@ use crate::{
     full_mtu_hosts::FullMtuHosts,
     initial_conns::initial_conns,
     settings::MAX_EARLY_BYTES,
-    shared_connection,
+    shared_connection::{peer_certificates, refuse},
     socket::{Socket, addr, addrs},
 };
 
@@ -42,7 +42,7 @@ pub(crate) struct IncomingHandshakes {
     inbox: mpsc::Sender<QuicConn>,
     admission: Arc<Mutex<Admission>>,
     handshakes: JoinSet<HandshakeResult>,
-    abort_handles: HashMap<HandshakeId, AbortHandle>,
+    pending: HashMap<HandshakeId, (AbortHandle, CertificateWatch)>,
 }
 
 /// The limit of requests that a listener accepts before the handshakes of their dialers are done.
@@ -85,7 +85,7 @@ impl IncomingHandshakes {
             inbox,
             admission,
             handshakes: JoinSet::new(),
-            abort_handles: HashMap::new(),
+            pending: HashMap::new(),
         }
     }
 
@@ -115,7 +115,7 @@ impl IncomingHandshakes {
         let decision = lock(&self.admission).decide(source, address, Instant::now());
         match decision {
             Decision::Admit { id, replaced } => {
-                if let Some(replaced) = replaced.and_then(|id| self.abort_handles.remove(&id)) {
+                if let Some((replaced, _)) = replaced.and_then(|id| self.pending.remove(&id)) {
                     self.counters.conns_evicted.add(1);
                     replaced.abort();
                 }
@@ -141,6 +141,7 @@ impl IncomingHandshakes {
         let search = self.full_mtu_hosts.search(from.ip());
         let conns = initial_conns(incoming.orig_dst_cid(), &self.settings);
         let config = self.server.accepted(&self.first_settings(), conns, search);
+        let watch = self.tls.watch();
         match incoming.accept_with(config) {
             Ok(connecting) => {
                 let handshake_timeout = self.settings.handshake;
@@ -153,7 +154,7 @@ impl IncomingHandshakes {
                         self.handshakes.spawn(handshake(id, from, handshake_timeout, connecting))
                     }
                 };
-                self.abort_handles.insert(id, task);
+                self.pending.insert(id, (task, watch));
             }
             Err(error) => self.failed(id, from, &error),
         }
@@ -181,26 +182,36 @@ impl IncomingHandshakes {
     fn on_handshake_done(&mut self, result: std::result::Result<HandshakeResult, JoinError>) {
         // A handshake that was replaced has already been removed.
         let Ok(HandshakeResult { id, from, outcome }) = result else { return };
-        self.abort_handles.remove(&id);
+        // It may have been replaced just as it ended. Its permit is gone then, so it is refused.
+        let watch = self.pending.remove(&id).map_or_else(|| self.tls.watch(), |(_, watch)| watch);
         match outcome {
-            Ok((connection, first)) => self.connected(id, connection, first),
+            Ok((connection, first)) => self.connected(id, connection, first, watch),
             Err(error) => self.failed(id, from, &error),
         }
     }
 
-    fn connected(&mut self, id: HandshakeId, connection: Connection, first: FirstConn) {
+    fn connected(
+        &mut self,
+        id: HandshakeId,
+        connection: Connection,
+        first: FirstConn,
+        watch: CertificateWatch,
+    ) {
         let Some(source) = lock(&self.admission).connected(id) else {
             self.counters.conns_refused.add(1);
             return connection.close(FULL, b"");
         };
         let permit = ConnectionPermit::new(self.admission.clone(), source);
-        match self.tls.dialer_identity(&shared_connection::peer_certificates(&connection)) {
+        let chain = peer_certificates(&connection);
+        match self.tls.dialer_identity(&chain) {
             Ok(proof) => match self.connection_driver(connection.clone(), proof, permit) {
                 Ok(driver) => {
                     let hosts = self.full_mtu_hosts.clone();
                     let maximum = self.settings.mtu;
+                    let watch = watch.accepted(&chain, refuse(connection.clone()));
                     tokio::spawn(async move {
                         driver.run(first).await;
+                        drop(watch);
                         hosts.learn(&connection, maximum);
                     });
                 }

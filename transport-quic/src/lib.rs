@@ -50,6 +50,10 @@
 //! the work when a peer is dialled again. A resumed session keeps the identity that was proven in
 //! its first handshake.
 //!
+//! With authorities, a connection is closed about two seconds after the peer's certificate has expired or lost its
+//! authority. Before that, its dialled conns get a [`Renewal`](rumormill_transport_api::Renewal), and further dials
+//! open a new connection.
+//!
 //! If a program dies and its listener starts again with the same key and address, all peers that had
 //! dialled it learn of it with the next packet that they send: their conns are cut, and they can dial
 //! again at once. Conns that the program had dialled itself are cut after the idle timeout.

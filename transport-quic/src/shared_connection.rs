@@ -13,13 +13,17 @@ use std::{
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
+use rumormill_identity::tls::{CertificateWatch, WatchGuard};
 use rumormill_primitives::sync::Mutex;
-use rumormill_transport_api::{self as api, Addr, PeerIdentity};
+use rumormill_transport_api::{self as api, Addr, PeerIdentity, Renewal};
 use rustls::pki_types::CertificateDer;
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{
-    failure::GONE, full_mtu_hosts::FullMtuHosts, initial_conns::INITIAL_CONNS, silence::Silence,
+    failure::{GONE, UNPROVEN},
+    full_mtu_hosts::FullMtuHosts,
+    initial_conns::INITIAL_CONNS,
+    silence::Silence,
     sockets::SocketLease,
 };
 
@@ -36,6 +40,8 @@ pub(crate) struct SharedConnection {
     silence: Silence,
     /// Whether one of its streams was read since the last write.
     has_read: AtomicBool,
+    /// That of an accepted connection is in its task.
+    watch: WatchGuard,
 }
 
 /// The streams of a new conn, or why there are none.
@@ -60,8 +66,13 @@ impl SharedConnection {
         lease: Option<SocketLease>,
         full_mtu_hosts: Arc<FullMtuHosts>,
         maximum: u16,
+        watch: CertificateWatch,
     ) -> Self {
-        Self::new(connection, local, Origin::Dialled { full_mtu_hosts, maximum, _lease: lease })
+        let watch = watch.dialled(&peer_certificates(&connection), refuse(connection.clone()));
+        let origin = Origin::Dialled { full_mtu_hosts, maximum, _lease: lease };
+        let mut shared = Self::new(connection, local, origin);
+        shared.watch = watch;
+        shared
     }
 
     fn new(connection: Connection, local: Addr, origin: Origin) -> Self {
@@ -73,6 +84,7 @@ impl SharedConnection {
             opened: Mutex::default(),
             silence: Silence::default(),
             has_read: AtomicBool::new(false),
+            watch: WatchGuard::default(),
         }
     }
 
@@ -85,9 +97,15 @@ impl SharedConnection {
         self.connection.stable_id()
     }
 
-    /// Whether new conns should be opened on it: it is open, and its peer has not fallen silent.
+    pub(crate) fn renewal(&self) -> Option<Renewal> {
+        self.watch.renewal()
+    }
+
+    /// Whether new conns should be opened on it: it is open, its certificates are current, and its peer has not
+    /// fallen silent.
     pub(crate) fn is_usable(&self) -> bool {
-        if self.connection.close_reason().is_some() {
+        if self.connection.close_reason().is_some() || self.renewal().is_some_and(|it| it.is_due())
+        {
             return false;
         }
         let is_silent = self.silence.is_too_long(&self.connection);
@@ -179,6 +197,11 @@ impl Drop for SharedConnection {
             }
         }
     }
+}
+
+/// Returns what closes a connection whose peer is no longer trusted.
+pub(crate) fn refuse(connection: Connection) -> impl FnOnce() {
+    move || connection.close(UNPROVEN, b"")
 }
 
 /// Returns the certificates of the peer of `connection`.

@@ -51,7 +51,7 @@ pub(crate) fn conn(
 ) -> QuicConn {
     let info = Info::new(connection.local().clone(), remote, settings.caps());
     Conn {
-        info: Info { early: proof.is_none(), proof, ..info },
+        info: Info { early: proof.is_none(), proof, renewal: connection.renewal(), ..info },
         reader: FrameReader::new(ByteReader::new(recv, connection.clone()), settings.framing),
         writer: FrameWriter::new(ByteWriter::new(send, connection.clone()), settings.framing),
     }

@@ -20,6 +20,9 @@
 //! - **Closing**: each direction ends by itself ([`End::Half`](rumormill_transport_api::End)). The
 //!   reader returns [`Cut`](rumormill_transport_api::Error) if the writer was dropped without
 //!   `close`, or if an attacker on the path has cut the connection.
+//! - **Trust ends with the certificate**: with authorities, a conn is cut about two seconds after the
+//!   peer's certificate has expired or lost its authority. Before that, the dialer gets a
+//!   [`Renewal`](rumormill_transport_api::Renewal).
 //! - **Sessions** are resumed: a further handshake with the same peer costs one signature less and
 //!   proves the same key. With authorities every handshake is a full one, because a resumed one
 //!   would not notice that a certificate has expired.
@@ -45,7 +48,7 @@ pub use settings::Settings;
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use rumormill_identity::tls::Sessions;
+use rumormill_identity::tls::{CertificateWatch, Sessions};
 use rumormill_tcp_socket::{ProxyProtocol, tls::TlsSocket};
 use rumormill_transport_api::{
     Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
@@ -139,12 +142,13 @@ impl Tls {
 fn conn(
     tls: impl Into<TlsStream<TlsSocket>>,
     info: Info,
+    watch: CertificateWatch,
     settings: &Settings,
     event_loop: Option<EventLoop>,
 ) -> TlsConn {
     let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
     TlsConn {
-        info,
+        info: Info { renewal: reader.watch(watch), ..info },
         reader: FrameReader::new(reader, settings.tcp.framing).in_event_loop(event_loop.clone()),
         writer: FrameWriter::new(writer, settings.tcp.framing).in_event_loop(event_loop),
     }

@@ -6,7 +6,8 @@ use rumormill_identity::{PublicKey, Purpose};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
     Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError,
-    Expect, Info, NodeId, PeerIdentity, Reader, Target, Transport, VerifiedDial, Writer, excerpt,
+    Expect, Info, NodeId, PeerIdentity, Reader, Renewal, Target, Transport, VerifiedDial, Writer,
+    excerpt,
 };
 use tokio::time::timeout;
 
@@ -29,6 +30,7 @@ pub(super) struct Established {
     pub(super) limits: PublishLimits,
     pub(super) idle: Duration,
     pub(super) allows_rejoin: bool,
+    pub(super) renewal: Option<Renewal>,
 }
 
 /// Connects to the first broker that answers. The addresses are tried in turn.
@@ -192,6 +194,7 @@ impl Handshake<'_> {
             limits,
             idle,
             allows_rejoin: welcome.allows_rejoin(),
+            renewal: self.info.renewal,
         })
     }
 

@@ -1,6 +1,6 @@
 //! The names in a client's certificate, by which the file of accounts finds its user.
 
-use std::iter;
+use rumormill_identity::x509::{SUBJECT_ALT_NAME, URI, extension, subject, tagged, values};
 
 /// A name in a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -29,14 +29,10 @@ impl CertificateName {
     /// Returns the names of a certificate in the order in which nats-server tries them: email addresses,
     /// DNS names, URIs, and the subject. TLS has verified the certificate.
     pub(super) fn all_in(certificate: &[u8]) -> Vec<Self> {
-        let signed = first(certificate, SEQUENCE).and_then(|it| first(it, SEQUENCE));
-        let signed = signed.unwrap_or_default();
-        let alternatives = alternative_names(signed).unwrap_or_default();
+        let alternatives = extension(certificate, SUBJECT_ALT_NAME).unwrap_or_default();
         let texts = [EMAIL, DNS_NAME, URI].into_iter().flat_map(|tag| tagged(alternatives, tag));
         let alternatives = texts.filter_map(|it| str::from_utf8(it).ok()).map(Self::alternative);
-        // The algorithm, the issuer and the dates come before the subject.
-        let subject = tagged(signed, SEQUENCE).nth(3).and_then(attributes);
-        alternatives.chain(subject.map(Self::subject)).collect()
+        alternatives.chain(attributes(certificate).map(Self::subject)).collect()
     }
 
     fn alternative(text: &str) -> Self {
@@ -66,14 +62,8 @@ fn split_attributes(text: &str) -> Vec<String> {
     all
 }
 
-fn alternative_names(signed: &[u8]) -> Option<&[u8]> {
-    let mut extensions = tagged(first(first(signed, EXTENSIONS)?, SEQUENCE)?, SEQUENCE);
-    let extension = extensions.find(|it| first(it, OBJECT_ID) == Some(SUBJECT_ALT_NAME))?;
-    first(first(extension, OCTET_STRING)?, SEQUENCE)
-}
-
 /// Returns `None` if an attribute is unknown: without it, the subject could equal that of another client.
-fn attributes(subject: &[u8]) -> Option<Vec<(&'static str, String)>> {
+fn attributes(certificate: &[u8]) -> Option<Vec<(&'static str, String)>> {
     let attribute = |pair| {
         let mut parts = values(pair);
         let (_, id) = parts.next()?;
@@ -82,43 +72,13 @@ fn attributes(subject: &[u8]) -> Option<Vec<(&'static str, String)>> {
         let text = str::from_utf8(value).ok().filter(|_| TEXT_TAGS.contains(&tag))?;
         Some((*name, text.to_owned()))
     };
-    tagged(subject, SET).flat_map(|set| tagged(set, SEQUENCE)).map(attribute).collect()
+    subject(certificate)?.map(attribute).collect()
 }
 
-fn first(der: &[u8], tag: u8) -> Option<&[u8]> {
-    tagged(der, tag).next()
-}
-
-fn tagged(der: &[u8], wanted: u8) -> impl Iterator<Item = &[u8]> {
-    values(der).filter(move |(tag, _)| *tag == wanted).map(|(_, content)| content)
-}
-
-/// Returns the tag and the content of each value in DER, up to the first malformed one.
-fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    iter::from_fn(move || {
-        let (tag, len, rest) = match *der {
-            [tag, len @ ..=0x7f, ref rest @ ..] => (tag, len.into(), rest),
-            [tag, 0x81, len, ref rest @ ..] => (tag, len.into(), rest),
-            [tag, 0x82, high, low, ref rest @ ..] => (tag, u16::from_be_bytes([high, low]), rest),
-            _ => return None,
-        };
-        let content;
-        (content, der) = rest.split_at_checked(len.into())?;
-        Some((tag, content))
-    })
-}
-
-const OCTET_STRING: u8 = 0x04;
-const OBJECT_ID: u8 = 0x06;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
 const EMAIL: u8 = 0x81;
 const DNS_NAME: u8 = 0x82;
-const URI: u8 = 0x86;
-const EXTENSIONS: u8 = 0xa3;
 /// UTF8String, PrintableString and IA5String.
 const TEXT_TAGS: [u8; 3] = [0x0c, 0x13, 0x16];
-const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
 /// The attributes of subjects, with their object ids.
 const ATTRIBUTES: [(&str, &[u8]); 12] = [
     ("C", &[0x55, 4, 6]),

@@ -59,18 +59,22 @@ mod tls {
     use std::{io, sync::Arc};
 
     use rumormill_identity::{
-        ExpiryMonitor,
-        tls::{CertificateFiles, CertificatePaths, NamedServer},
+        ExpiryMonitor, Timestamp,
+        tls::{CertificateFiles, CertificatePaths, CertificateWatch, NamedServer, check_dates},
     };
     use rumormill_transport_api::Result;
     use tokio::net::TcpStream;
-    use tokio_rustls::rustls::{ALL_VERSIONS, version::TLS13};
+    use tokio_rustls::rustls::{ALL_VERSIONS, Error as TlsError, version::TLS13};
 
     use super::{CertificateName, Stream};
     use crate::nats::settings::TlsSettings;
 
     #[derive(Clone)]
-    pub(in crate::nats) struct TlsAcceptor(Arc<CertificateFiles<NamedServer>>);
+    pub(in crate::nats) struct TlsAcceptor {
+        files: Arc<CertificateFiles<NamedServer>>,
+        monitor: ExpiryMonitor,
+        watch: CertificateWatch,
+    }
 
     impl TlsAcceptor {
         pub(in crate::nats) fn load(files: &TlsSettings) -> Result<Self> {
@@ -79,22 +83,36 @@ mod tls {
             let files = CertificateFiles::load(paths, move |read| {
                 let versions = if allows_tls12 { ALL_VERSIONS } else { &[&TLS13] };
                 NamedServer::new(versions, read)
-            });
-            files.map(Self)
+            })?;
+            check_dates(&files.credentials(), Timestamp::now())?;
+            let monitor = ExpiryMonitor::default();
+            Ok(Self { watch: files.watch(monitor.clone()), files, monitor })
         }
 
         pub(in crate::nats) fn report_to(&self, monitor: &ExpiryMonitor) {
-            monitor.add(&self.0);
+            self.monitor.add(&self.files);
+            monitor.include(&self.monitor);
         }
 
         pub(in crate::nats) async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
-            let config = self.0.get().config().clone();
-            let tls = tokio_rustls::TlsAcceptor::from(config).accept(stream.into()).await?;
+            let watch = self.watch.restart();
+            let config = self.files.get().config().clone();
+            let tls = tokio_rustls::TlsAcceptor::from(config).accept(stream.into()).await;
+            let tls = tls.inspect_err(|error| {
+                let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+                if matches!(
+                    cause,
+                    Some(TlsError::InvalidCertificate(_) | TlsError::NoCertificatesPresented)
+                ) {
+                    watch.count_refusal();
+                }
+            })?;
             let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
             let proof = NamedServer::client_identity(chain);
             let certificate =
                 chain.first().map(|it| CertificateName::all_in(it)).unwrap_or_default();
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, true);
+            reader.watch(watch);
             Ok(Stream {
                 reader: Box::pin(reader),
                 writer: Box::pin(writer),

@@ -31,7 +31,7 @@ struct TlsBroker {
     certificate: Certificate,
     /// The options that name the files.
     files: String,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl TlsBroker {
@@ -43,7 +43,7 @@ impl TlsBroker {
         let write = |(option, text): &(&str, String)| write_as(folder.path(), option, text, 0o600);
         let files = own.iter().chain(files).map(write).collect::<Vec<_>>().join("&");
         let (test, addr) = start(config, &format!("?{files}{options}")).await;
-        Self { test, addr, certificate, files, _folder: folder }
+        Self { test, addr, certificate, files, folder }
     }
 
     async fn after_info(&self) -> TcpStream {
@@ -106,6 +106,28 @@ async fn a_client_may_show_the_certificate_of_the_authority_until_it_expires() {
         let stream = broker.after_info().await;
         assert_eq!(broker.first_line(stream, (&TLS13, Some(shown)), "SUB a 1\r\n").await, wanted);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_is_cut_off_and_counted_when_its_authority_is_removed() {
+    let [known, other] = ["billing.example"; 2].map(Certificate::self_signed);
+    let only = only_for(Principal::Name("billing.example".into()));
+    let broker = TlsBroker::start(only, &[("ca", known.pem.clone())], "").await;
+    let stream = broker.after_info().await;
+    let stats = || broker.test.broker.stats();
+    let remove = async {
+        until(|| stats().topics.values().any(|topic| topic.subscribers > 0)).await;
+        write_as(broker.folder.path(), "ca", &other.pem, 0o600);
+    };
+    let subscribe = "CONNECT {\"verbose\":false}\r\nSUB a 1\r\n";
+    let (line, ()) =
+        tokio::join!(broker.first_line(stream, (&TLS13, Some(&known)), subscribe), remove);
+    assert_eq!(line, "");
+    let refusals = || broker.test.broker.expiry_monitor().refusals();
+    until(|| stats().conns == 0 && refusals() == 1).await;
+    let stream = broker.after_info().await;
+    assert_eq!(broker.first_line(stream, (&TLS13, Some(&known)), "PING\r\n").await, "");
+    until(|| refusals() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

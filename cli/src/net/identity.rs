@@ -98,7 +98,7 @@ impl Identity {
     #[cfg(feature = "identity")]
     pub(crate) fn add_mutual_tls(&self, registry: &Registry, pattern: &str) -> Result<()> {
         let Some(files) = self.files() else { return Ok(()) };
-        let mutual = MutualTls::from_files(&files, &[pattern.into()])
+        let mutual = MutualTls::from_files(&files, &[pattern.into()], false)
             .map_err(|error| name_files(error.into(), Some(&files)))?;
         Ok(registry.configure_secure(|context| context.extensions.insert(mutual.clone()))?)
     }

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
 use tokio::{
     runtime::Handle,
-    time::{Instant, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use tracing::Instrument;
 
@@ -48,12 +48,13 @@ use crate::{
     link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
     peer::{
         conns::{ConnRole, Declined},
-        dialer::DialEvent,
+        dialer::{DialEvent, DialReason},
         retransmits::Holder,
         route::health::Failure,
         unsent::GiveUp,
         watch::StreamEnd,
     },
+    session::RENEWAL_INTERVAL,
     shared::{headroom::Origin, inner::EndpointInner},
     stats::{
         Rejected,
@@ -142,6 +143,7 @@ async fn run_established(
                 () = link.aborted() => (),
                 () = endpoint.admission_ended(peer, established.rules, established.expires) => (),
                 never = conn.hold_permit(&mut permit, accept_permit.as_ref()) => match never {},
+                never = conn.renew_when_due(role) => match never {},
             }
         });
         let stalled = pin!(context.stalled(role));
@@ -248,6 +250,19 @@ impl Conn<'_> {
         endpoint.conn_limiter.register(Arc::<Link>::downgrade(link));
         let origin = accepted.map_or(Origin::Dialled, |permit| Origin::Accepted(permit.source()));
         endpoint.headroom.register(link, origin);
+        pending().await
+    }
+
+    /// Has the conn replaced when its transport requests that, until another one has taken its place.
+    async fn renew_when_due(&self, role: ConnRole) -> Infallible {
+        let ConnContext { shared, peer, link, info, .. } = &**self.context;
+        if let Some(renewal) = &info.renewal {
+            renewal.due().await;
+            while link.state() == OPEN {
+                shared.dials.request_dial(peer, role, DialReason::NewKey);
+                sleep_until(Instant::now() + RENEWAL_INTERVAL).await;
+            }
+        }
         pending().await
     }
 

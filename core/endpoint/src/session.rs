@@ -13,7 +13,7 @@ mod schedule;
 mod sequence;
 
 pub use key::{EncryptedHead, SessionKey};
-pub(crate) use ring::{CachedKey, KeyRing};
+pub(crate) use ring::{CachedKey, KeyRing, RENEWAL_INTERVAL};
 pub use schedule::Cipher;
 pub use sequence::{Position, Sequence};
 

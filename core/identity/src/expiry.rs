@@ -1,9 +1,9 @@
-//! Tracks when the certificates in use expire, for metrics and warnings.
+//! Tracks when the certificates in use expire, and how many of peers were refused, for metrics and warnings.
 
 use std::sync::{Arc, Weak};
 
 use rumormill_primitives::sync::Mutex;
-use rumormill_transport_api::Context;
+use rumormill_transport_api::{Context, Counter};
 
 use crate::Timestamp;
 
@@ -23,6 +23,11 @@ pub struct Validity {
 pub trait Expiring: Send + Sync {
     /// Returns the dates of the certificate for the next handshake, and warns if its renewal is overdue.
     fn check_expiry(&self) -> Option<Validity>;
+
+    /// Returns how many certificates of peers it has refused, unless it counts them in its monitor.
+    fn refusals(&self) -> u64 {
+        0
+    }
 }
 
 /// The certificates that a node or a broker uses. Each counts until its holder is dropped. Clones share them.
@@ -39,7 +44,10 @@ pub struct ExpiryWarning {
 }
 
 #[derive(Debug, Default)]
-struct Holders(Mutex<Vec<Weak<dyn Expiring>>>);
+struct Holders {
+    all: Mutex<Vec<Weak<dyn Expiring>>>,
+    refusals: Counter,
+}
 
 impl Validity {
     /// The seconds from its start to its end.
@@ -76,7 +84,7 @@ impl ExpiryMonitor {
     pub fn add(&self, holder: &Arc<impl Expiring + 'static>) {
         holder.check_expiry();
         let holder = Arc::downgrade(holder);
-        let mut holders = self.0.0.lock();
+        let mut holders = self.0.all.lock();
         holders.retain(|known| known.strong_count() > 0);
         holders.push(holder);
     }
@@ -91,15 +99,30 @@ impl ExpiryMonitor {
     pub fn check(&self) -> Option<Validity> {
         self.0.check_expiry()
     }
+
+    /// Counts a certificate of a peer that was refused.
+    pub fn count_refusal(&self) {
+        self.0.refusals.add(1);
+    }
+
+    /// Returns that count, with those of the included monitors.
+    pub fn refusals(&self) -> u64 {
+        self.0.refusals()
+    }
 }
 
 impl Expiring for Holders {
     fn check_expiry(&self) -> Option<Validity> {
         // A check may log, so the lock is released first.
-        let holders = self.0.lock().clone();
+        let holders = self.all.lock().clone();
         let now = Timestamp::now();
         let all = holders.iter().filter_map(|holder| holder.upgrade()?.check_expiry());
         all.min_by_key(|dates| (!dates.is_overdue(now), dates.end))
+    }
+
+    fn refusals(&self) -> u64 {
+        let included: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
+        self.refusals.get() + included.iter().map(|holder| holder.refusals()).sum::<u64>()
     }
 }
 

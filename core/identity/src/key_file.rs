@@ -104,14 +104,19 @@ fn text(path: &Path, bytes: &[u8], not_utf8: &'static str) -> Result<Zeroizing<S
 }
 
 /// Returns a text without what stands around its lines once it was pasted: quotes, and the spaces
-/// that YAML begins lines with. PEM has neither there.
+/// that YAML begins lines with. PEM has neither there. A block that was appended begins a line of its own.
 pub(crate) fn trimmed_lines(text: &str) -> Zeroizing<String> {
     let is_margin = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '`');
-    let mut lines = Zeroizing::new(String::with_capacity(text.len() + 1));
+    let mut lines = Zeroizing::new(String::with_capacity(2 * text.len() + 1));
     for line in text.split(['\n', '\r']).map(|line| line.trim_matches(is_margin)) {
-        if !line.is_empty() {
-            lines.push_str(line);
-            lines.push('\n');
+        // The earlier file may have had no final newline, and the appended one may have a BOM.
+        let appended = line.find(BEGIN).filter(|at| line[..*at].ends_with(['-', '\u{feff}']));
+        let (end, begin) = line.split_at(appended.unwrap_or(0));
+        for part in [end.trim_end_matches('\u{feff}'), begin] {
+            if !part.is_empty() {
+                lines.push_str(part);
+                lines.push('\n');
+            }
         }
     }
     lines

@@ -50,6 +50,8 @@ mod expiry;
 mod pki;
 #[cfg(feature = "tls")]
 pub mod tls;
+#[doc(hidden)]
+pub mod x509;
 
 pub use error::{Error, Result};
 #[doc(hidden)]

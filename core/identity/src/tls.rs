@@ -13,6 +13,7 @@ mod algorithms;
 mod authority_files;
 mod authority_verifier;
 mod certificate_files;
+mod chain;
 mod dates;
 mod dtls_credentials;
 mod ecdsa_certificate;
@@ -28,6 +29,7 @@ mod node_verifier;
 mod provider;
 mod server_name;
 mod session_certificate;
+mod watch;
 mod web_verifier;
 
 use std::{io, net::SocketAddr, sync::Arc};
@@ -75,6 +77,7 @@ pub use node_endorsement::endorser_of;
 #[doc(hidden)]
 pub use provider::listener_provider;
 pub use provider::provider;
+pub use watch::{CertificateWatch, WatchGuard};
 #[doc(hidden)]
 pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;
@@ -102,6 +105,7 @@ pub struct Tls {
     trust: Trust,
     live: Option<LiveCredentials>,
     mutual: Option<MutualTls>,
+    watch: CertificateWatch,
 }
 
 /// What a peer's certificate proves.
@@ -166,7 +170,8 @@ impl Tls {
         // Dialers over TCP wait for a ticket before they close, even if they cannot use it.
         server.send_tls13_tickets = 1;
         let live = live.cloned();
-        Ok(Self { client: client.into(), server: server.into(), trust, live, mutual: None })
+        let watch = CertificateWatch::of(context, credentials);
+        Ok(Self { client: client.into(), server: server.into(), trust, live, mutual: None, watch })
     }
 
     /// Whether this is the [`MutualTls`] of a node.
@@ -175,9 +180,19 @@ impl Tls {
         self.mutual.is_some()
     }
 
-    /// Warns that the handshake with the dialer at `from` has failed, if mutual TLS has refused a certificate.
+    /// Returns what closes a conn when its peer's certificate expires or loses its authority. Call it before
+    /// each handshake.
+    pub fn watch(&self) -> CertificateWatch {
+        self.watch.restart()
+    }
+
+    /// Counts a failed handshake with the dialer at `from` if this side has refused its certificate. With
+    /// mutual TLS, it also warns of the refusals of both sides.
     #[doc(hidden)]
     pub fn log_refusal(&self, from: &Addr, error: &Error) {
+        if matches!(error, Error::Unproven { .. }) {
+            self.watch.count_refusal();
+        }
         self.mutual.iter().for_each(|mutual| mutual.log_refusal(from, error));
     }
 
@@ -298,10 +313,10 @@ impl Trust {
 }
 
 /// Returns the credentials of a transport that encrypts.
-fn credentials(context: &Context) -> Result<&Credentials> {
+fn credentials(context: &Context) -> Result<&Arc<Credentials>> {
     context
         .credentials
-        .as_deref()
+        .as_ref()
         .ok_or_else(|| Error::unsupported("encrypting without a key", "give the node an identity"))
 }
 
@@ -390,21 +405,21 @@ fn certified(credentials: &Credentials) -> Result<SingleCertAndKey> {
     let chain = credentials.chain.iter().map(|der| CertificateDer::from(der.clone())).collect();
     let key = PrivateKeyDer::try_from(credentials.key.as_slice());
     let key = key.map_err(|problem| Error::option("key", problem))?.clone_key();
-    let certified = CertifiedKey::from_der(chain, key, &provider());
-    Ok(certified.map_err(|e| certified_key_error(&e))?.into())
-}
-
-/// Describes why our own certificate and key cannot be used. The errors of rustls are worded for
-/// those of a peer.
-fn certified_key_error(error: &rustls::Error) -> Error {
-    let unusable_as = |problem| Error::option("cert", format!("cannot be used: {problem}"));
-    match error {
-        rustls::Error::InconsistentKeys(_) => unusable_as("it is the certificate of another key"),
-        rustls::Error::InvalidCertificate(_) => unusable_as(
-            "it is no X.509 certificate of version 3; `openssl x509 -req` needs -extfile to make one",
-        ),
-        other => unusable("cert", other),
-    }
+    let key = provider().key_provider.load_private_key(key);
+    let certified = CertifiedKey::new(chain, key.map_err(|_| unusable("key", &UNUSABLE_KEY))?);
+    let problem = match certified.keys_match() {
+        Ok(()) => return Ok(certified.into()),
+        // The errors of rustls are worded for the certificates of a peer.
+        Err(rustls::Error::InconsistentKeys(_)) if credentials.chain.len() > 1 => {
+            "it is the certificate of another key, or the chain is in the wrong order; the certificate of \
+             the key comes first"
+        }
+        Err(rustls::Error::InconsistentKeys(_)) => "it is the certificate of another key",
+        Err(_) => {
+            "it is no X.509 certificate of version 3; `openssl x509 -req` needs -extfile to make one"
+        }
+    };
+    Err(unusable("cert", &problem))
 }
 
 /// Returns the authorities that TLS can use, at least one. Large bundles have some that it cannot.
@@ -446,6 +461,8 @@ impl StoresServerSessions for NoSessionStorage {
     }
 }
 
+const UNUSABLE_KEY: &str = "use ECDSA on P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits; the file of an \
+    ECDSA key needs its public half, too, and has to name its curve";
 /// The maximum number of peers whose sessions are kept for dialing, and of sessions that are kept
 /// for accepting. Beyond it, the oldest are dropped. Each takes about 2 KiB.
 const MAX_SESSIONS: usize = 1024;

@@ -97,6 +97,14 @@ impl Authority {
         Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)
     }
 
+    /// Issues a certificate for a name, with the parameters as `edit` leaves them.
+    pub fn issue_with(&self, name: &str, edit: impl FnOnce(&mut CertificateParams)) -> Certificate {
+        let mut params = params(&[name]);
+        edit(&mut params);
+        let key = KeyType::P256.generate();
+        Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)
+    }
+
     /// Issues a certificate for a name, which is valid from now on for `lifetime`.
     pub fn issue_lasting(&self, name: &str, lifetime: Duration) -> Certificate {
         self.issue_from(name, UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs(), lifetime)
@@ -104,11 +112,10 @@ impl Authority {
 
     /// Issues a certificate for a name, which is valid for `lifetime` from `start`, in seconds since 1970.
     pub fn issue_from(&self, name: &str, start: u64, lifetime: Duration) -> Certificate {
-        let mut params = params(&[name]);
-        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(start);
-        params.not_after = params.not_before + lifetime;
-        let key = KeyType::P256.generate();
-        Certificate::of(&params.signed_by(&key, &self.issuer).expect("a certificate"), &key)
+        self.issue_with(name, |params| {
+            params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(start);
+            params.not_after = params.not_before + lifetime;
+        })
     }
 
     /// Writes the files that a program needs to have this name: `ca.pem`, `cert.pem` and `key.pem`.

@@ -22,8 +22,12 @@ mod unavailable {
     pub struct MutualTls(());
 
     impl MutualTls {
-        pub fn from_files(_: &PkiFiles, _: &[Box<str>]) -> Result<Self> {
+        pub fn from_files(_: &PkiFiles, _: &[Box<str>], _: bool) -> Result<Self> {
             Err(Error::unsupported("mutual TLS", "enable the cargo feature `tls` or `quic`"))
+        }
+
+        pub fn has_expired(&self) -> bool {
+            false
         }
     }
 

@@ -246,7 +246,7 @@ impl Settings {
     /// As for [`Registry::configure`]. The transports before the one in the error are configured.
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
         configure_transports(registry, &self.transports)?;
-        self.tls.configure(registry)
+        self.tls.configure_for(registry, !self.listen.is_empty())
     }
 
     /// Returns the files that these settings name, and that only a reload reads again.

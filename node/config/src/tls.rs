@@ -42,8 +42,17 @@ impl Tls {
     /// Makes the transports with TLS use the files, if they are set.
     #[doc(hidden)]
     pub fn configure(&self, registry: &Registry) -> rumormill_registry::Result<()> {
+        self.configure_for(registry, false)
+    }
+
+    /// Does the same for a node. If that `listens`, a renewed certificate has to serve for that, too.
+    pub(super) fn configure_for(
+        &self,
+        registry: &Registry,
+        listens: bool,
+    ) -> rumormill_registry::Result<()> {
         let Some(files) = self.certificates().files() else { return Ok(()) };
-        let mutual = MutualTls::from_files(&files, &self.names)?;
+        let mutual = MutualTls::from_files(&files, &self.names, listens)?;
         for scheme in registry.schemes() {
             let mut context = registry.context(scheme)?;
             context.extensions.insert(mutual.clone());

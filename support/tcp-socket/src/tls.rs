@@ -17,9 +17,9 @@ use std::{
     task::{Context, Poll, Wake, Waker, ready},
 };
 
-use rumormill_identity::tls::alert_error;
+use rumormill_identity::tls::{CertificateWatch, WatchGuard, alert_error};
 use rumormill_primitives::sync::{Mutex, MutexGuard};
-use rumormill_transport_api::Error;
+use rumormill_transport_api::{Error, Renewal};
 use rustls::{AlertDescription, ConnectionCommon, SideData};
 use socket2::SockRef;
 use tokio::{
@@ -64,6 +64,7 @@ struct SharedStream {
     has_sent: bool,
     /// Whether TLS has found an error while no task was reading.
     is_broken: bool,
+    watch: WatchGuard,
 }
 
 impl SharedStream {
@@ -76,6 +77,7 @@ impl SharedStream {
             has_received,
             has_sent: false,
             is_broken: false,
+            watch: WatchGuard::default(),
         }
     }
 
@@ -205,6 +207,24 @@ impl SharedStream {
 }
 
 impl ReadHalf {
+    /// Cuts the stream when the peer's certificate is no longer trusted. Returns the renewal for the `Info` of
+    /// a dialled conn.
+    pub fn watch(&self, watch: CertificateWatch) -> Option<Renewal> {
+        let stream = Arc::downgrade(&self.0);
+        let cut = move || {
+            let Some(stream) = stream.upgrade() else { return };
+            // This fails if the peer has already left.
+            let _ = SockRef::from(&lock(&stream).tls.get_ref().0.stream).shutdown(Shutdown::Both);
+        };
+        let mut shared = self.shared();
+        let chain = shared.tls.get_ref().1.peer_certificates().unwrap_or_default();
+        shared.watch = match shared.tls {
+            TlsStream::Client(_) => watch.dialled(chain, cut),
+            TlsStream::Server(_) => watch.accepted(chain, cut),
+        };
+        shared.watch.renewal()
+    }
+
     fn shared(&self) -> MutexGuard<'_, SharedStream> {
         lock(&self.0)
     }

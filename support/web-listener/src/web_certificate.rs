@@ -3,8 +3,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use rumormill_identity::{
-    ExpiryMonitor,
-    tls::{CertificateFiles, CertificatePaths, NamedServer},
+    ExpiryMonitor, Timestamp,
+    tls::{CertificateFiles, CertificatePaths, NamedServer, check_dates},
 };
 use rumormill_transport_api::{Credentials, Error, Options, Result};
 use rustls::{ServerConfig, server::ServerSessionMemoryCache, version::TLS13};
@@ -74,6 +74,7 @@ impl WebCertificate {
 
 fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig>> {
     let named = NamedServer::new(&[&TLS13], credentials)?;
+    check_dates(credentials, Timestamp::now())?;
     let mut server = ServerConfig::clone(named.config());
     server.alpn_protocols = vec![protocol.to_vec()];
     // Clients prove nothing, so a session cannot outlive a proof.

@@ -4,18 +4,20 @@ use std::{
     fmt,
     ops::RangeInclusive,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
+use rumormill_identity::tls::{CertificateWatch, WatchGuard};
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_transport_api::{Batch, Conn, Error, MAX_RECV, PeerIdentity, Reader, Result, Writer};
 use rumormill_udp_socket::{DatagramSender, UdpReader, UdpWriter};
 use tokio::{
     runtime::Handle,
+    sync::SetOnce,
     time::{Instant, interval},
 };
 
@@ -77,6 +79,9 @@ struct Inner {
     sender: DatagramSender,
     /// Whether the peer has closed the conn, or the session has failed.
     is_ended: AtomicBool,
+    /// Set when the peer's certificate is no longer trusted.
+    distrusted: SetOnce<()>,
+    watch: OnceLock<WatchGuard>,
 }
 
 /// Returns the conn after its handshake.
@@ -84,18 +89,27 @@ pub(crate) fn open(
     udp: Conn<UdpReader, UdpWriter>,
     established: Established,
     proof: PeerIdentity,
+    watch: CertificateWatch,
     settings: &Settings,
     restarts: Option<Restarts>,
 ) -> DtlsConn {
     let Conn { mut info, reader, writer } = udp;
     info.caps = settings.caps_of(info.caps.packet);
     info.proof = Some(proof);
-    let Established { session, messages, is_closed, .. } = established;
+    let Established { session, messages, is_closed, certificate, .. } = established;
     let inner = Arc::new(Inner {
         session: session.into(),
         sender: writer.datagram_sender(),
         is_ended: is_closed.into(),
+        distrusted: SetOnce::new(),
+        watch: OnceLock::new(),
     });
+    let conn = Arc::downgrade(&inner);
+    let cut = move || conn.upgrade().iter().for_each(|conn| conn.distrust());
+    let chain = [certificate.into()];
+    let is_dialled = restarts.is_none();
+    let watch = if is_dialled { watch.dialled(&chain, cut) } else { watch.accepted(&chain, cut) };
+    info.renewal = inner.watch.get_or_init(|| watch).renewal();
     let reader = DtlsReader {
         udp: reader,
         inner: inner.clone(),
@@ -156,7 +170,11 @@ impl DtlsReader {
             }
             // Cancel-safe: what has arrived is in `datagrams`.
             let timer = self.inner.session().timer();
-            recv_in_time(&mut self.udp, &mut self.datagrams, timer).await?;
+            tokio::select! {
+                biased;
+                _ = self.inner.distrusted.wait() => return Err(Error::Cut { source: None }),
+                received = recv_in_time(&mut self.udp, &mut self.datagrams, timer) => received?,
+            }
             if self.datagrams.is_empty() {
                 self.inner.on_time()?;
             }
@@ -314,6 +332,12 @@ impl Inner {
     /// Notes that nothing more will be sent or received.
     fn end(&self) {
         self.is_ended.store(true, Relaxed);
+    }
+
+    fn distrust(&self) {
+        self.distrusted.set(()).ok();
+        self.end();
+        self.close();
     }
 
     /// Tells the peer that this side sends nothing more. Does nothing if it was told before.

@@ -24,6 +24,7 @@ pub(crate) async fn dial(
     let host = HostPort::parse_named(&target.addr)?.certificate_name();
     let anywhere = (Ipv4Addr::UNSPECIFIED, 0).into();
     config.credentials.catch_up().await;
+    let watch = config.credentials.watch();
     let credentials = config.credentials.get();
     // An expectation that cannot be checked is refused before anything is opened.
     let name = credentials.server_name(target, &host, anywhere)?;
@@ -48,7 +49,7 @@ pub(crate) async fn dial(
     };
     let certificate = &established.certificate;
     match credentials.listener_identity(target, &name, certificate) {
-        Ok(proof) => Ok(conn::open(udp, established, proof, &settings, None)),
+        Ok(proof) => Ok(conn::open(udp, established, proof, watch, &settings, None)),
         Err(error) => {
             conn::refuse(&udp, established);
             Err(error)

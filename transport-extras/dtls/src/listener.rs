@@ -122,6 +122,7 @@ impl Acceptor {
         udp.reader.recv(&mut datagrams).await?;
         let mut events = Events::default();
         let now = Instant::now().into_std();
+        let watch = config.credentials.watch();
         let credentials = config.credentials.get();
         let mut session = Session::listen(&config.dtls, &credentials, now);
         session.on_time(now, &mut events)?;
@@ -139,9 +140,10 @@ impl Acceptor {
         match credentials.dialer_identity(&established.certificate) {
             Ok(proof) => {
                 let restarts = Restarts { from, cookies: cookies.clone(), random: hello.random };
-                Ok(conn::open(udp, established, proof, settings, Some(restarts)))
+                Ok(conn::open(udp, established, proof, watch, settings, Some(restarts)))
             }
             Err(error) => {
+                watch.count_refusal();
                 conn::refuse(&udp, established);
                 Err(error)
             }

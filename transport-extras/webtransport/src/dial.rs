@@ -7,7 +7,10 @@ use std::{
 };
 
 use quinn::{ConnectError, Connection, ConnectionError, TransportErrorCode};
-use rumormill_identity::SYSTEM_AUTHORITIES;
+use rumormill_identity::{
+    SYSTEM_AUTHORITIES,
+    tls::{Tls, WatchGuard},
+};
 use rumormill_quic_socket::check_mtu;
 use rumormill_transport_api::{
     Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race,
@@ -20,7 +23,7 @@ use crate::{
     conn::conn,
     datagrams::Peer,
     http3::{ControlStreams, cut, open_stream},
-    mutual_tls::{certificates, refusal},
+    mutual_tls::{certificates, distrust, refusal},
     request::{refused, url},
     session::Session,
     sockets::{self, SocketLease},
@@ -65,9 +68,12 @@ pub(crate) async fn dial(
             None => verifier.clone().config()?,
         };
         let config = config::client(tls, &settings)?;
+        let watch = mutual.map(Tls::watch);
         let (connection, lease) = connect(inner, addr, &host_port, config, verifier, fault).await?;
-        let proof = mutual.map(|tls| tls.listener_identity(target, "", &certificates(&connection)));
-        let proof = proof.transpose()?;
+        let chain = certificates(&connection);
+        let proof = mutual.map(|tls| tls.listener_identity(target, "", &chain)).transpose()?;
+        let watch = watch.map(|watch| watch.dialled(&chain, distrust(connection.clone())));
+        let renewal = watch.as_ref().and_then(WatchGuard::renewal);
         let local = local_addr(&connection)?;
         let opened = open_session(connection.clone(), &request, &settings).await;
         // A listener decides about our certificate after the handshake has ended here.
@@ -80,7 +86,7 @@ pub(crate) async fn dial(
             error => error,
         })?;
         let mut conn = conn(
-            session.with_lease(lease),
+            session.with_lease(lease).with_watch(watch),
             stream,
             local,
             addr.clone(),
@@ -89,6 +95,7 @@ pub(crate) async fn dial(
             Peer::Program,
         );
         conn.info.proof = proof;
+        conn.info.renewal = renewal;
         Ok(conn)
     };
     match timeout(QUEUE_FACTOR * settings.handshake, attempt).await {

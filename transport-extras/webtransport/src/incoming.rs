@@ -14,7 +14,7 @@ use crate::{
     conn::conn,
     datagrams::Peer,
     http3::{ControlStreams, accept_stream, cut},
-    mutual_tls::{certificates, refusal},
+    mutual_tls::{certificates, distrust, refusal},
     request::{Refusal, check},
     session::{NO_ERROR, Session},
 };
@@ -122,10 +122,12 @@ impl ListenerContext {
             }
             cut(error)
         };
+        let watch = mutual.map(|tls| tls.watch());
         let connecting = incoming.accept_with(Arc::new(self.server_config()?)).map_err(failed)?;
         let connection = connecting.await.map_err(failed)?;
-        let proof =
-            mutual.map(|tls| tls.dialer_identity(&certificates(&connection))).transpose()?;
+        let chain = certificates(&connection);
+        let proof = mutual.map(|tls| tls.dialer_identity(&chain)).transpose()?;
+        let watch = watch.map(|watch| watch.accepted(&chain, distrust(connection.clone())));
         let local = connection.local_ip().unwrap_or_else(|| self.local.ip());
         let local = SocketAddr::from((local, self.local.port()));
         let (control, _) = ControlStreams::open(&connection).await?;
@@ -141,7 +143,7 @@ impl ListenerContext {
             if self.settings.datagrams { None } else { Some(accept_stream(&connection).await?) };
         let local = addr(local)?;
         let remote = addr(connection.remote_address())?;
-        let session = Session::new(connection, control, (send, recv));
+        let session = Session::new(connection, control, (send, recv)).with_watch(watch);
         let counters = self.inner.counters.clone();
         let mut conn = conn(session, stream, local, remote, &self.settings, counters, peer);
         // No request shows whether a proxy has passed it on.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
+use rumormill_identity::tls::WatchGuard;
 use rumormill_primitives::sync::{Mutex, MutexGuard};
 
 use crate::{http3::ControlStreams, sockets::SocketLease};
@@ -23,6 +24,8 @@ pub(crate) struct Session {
     end: OnceLock<SessionEnd>,
     /// `None` if the session was accepted.
     _lease: Option<SocketLease>,
+    /// `None` without mutual TLS.
+    _watch: Option<WatchGuard>,
 }
 
 /// How a peer has ended the session.
@@ -46,11 +49,17 @@ impl Session {
             response: Mutex::new(response),
             end: OnceLock::new(),
             _lease: None,
+            _watch: None,
         }
     }
 
     pub(crate) fn with_lease(mut self, lease: SocketLease) -> Self {
         self._lease = Some(lease);
+        self
+    }
+
+    pub(crate) fn with_watch(mut self, watch: Option<WatchGuard>) -> Self {
+        self._watch = watch;
         self
     }
 

@@ -37,6 +37,7 @@ async fn handshake(
     let mut info = connected.info(FACTORY.scheme, settings.caps())?;
     let expected = config.tls.server_name(target, host, connected.peer)?;
     let name = server_name(expected.clone())?;
+    let watch = config.tls.watch();
     let result = config.connector.connect(name, connected.stream.into()).await;
     let tls = result.map_err(|error| failure(&target.addr, error))?;
     let (_, session) = tls.get_ref();
@@ -45,7 +46,7 @@ async fn handshake(
     }
     let certificates = session.peer_certificates().unwrap_or_default();
     info.proof = Some(config.tls.listener_identity(target, &expected, certificates)?);
-    Ok(conn(tls, info, settings, None))
+    Ok(conn(tls, info, watch, settings, None))
 }
 
 fn server_name(name: String) -> Result<ServerName<'static>> {

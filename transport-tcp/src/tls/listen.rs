@@ -92,6 +92,7 @@ async fn handshake(
     settings: Settings,
     event_loop: Option<EventLoop>,
 ) -> Result<TlsConn> {
+    let watch = config.tls.watch();
     let result = hello.into_stream(config.server.clone()).await;
     let result = result.inspect_err(|error| config.tls.log_stream_refusal(&info.remote, error));
     let tls = result.map_err(|e| Error::io("shaking hands with a dialer", e))?;
@@ -101,7 +102,7 @@ async fn handshake(
     }
     let certificates = session.peer_certificates().unwrap_or_default();
     info.proof = Some(config.tls.dialer_identity(certificates)?);
-    Ok(conn(tls, info, &settings, event_loop))
+    Ok(conn(tls, info, watch, &settings, event_loop))
 }
 
 fn no_protocol() -> Error {

@@ -92,8 +92,10 @@ mod available {
         ) -> io::Result<Stream> {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             self.0.catch_up().await;
+            let watch = self.0.watch(ExpiryMonitor::default());
             let tls = TlsConnector::from(self.0.get()).connect(name, stream.into()).await?;
             let (reader, writer) = rumormill_tcp_socket::tls::split(tls, false);
+            reader.watch(watch);
             let reader = Box::pin(reader);
             let writer = Box::pin(writer);
             Ok(Stream { reader, writer, proof: None, certificate: Vec::new(), is_readable: false })

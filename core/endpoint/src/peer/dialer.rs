@@ -62,7 +62,7 @@ pub(crate) enum DialReason {
     NoConn,
     /// There may be a better route than that of the current conn.
     BetterRoute,
-    /// The session key has to be renewed soon.
+    /// The session key has to be renewed soon, or the certificates of the conn have to.
     NewKey,
     /// The peer has dialled this node, and some of its addresses were never dialled.
     UntriedRoutes,

@@ -249,7 +249,9 @@ impl CheckoutPermit {
                 pool.idle_conns().take(self.guard.target_ref.id)?;
             let reused_at = Some(Instant::now());
             let mut active = ActiveConn { open: conn.open, origin, reused_at, has_request: false };
+            let is_outdated = active.open.conn.info.renewal.as_ref().is_some_and(|it| it.is_due());
             match health(&mut active.open.conn.reader) {
+                Health::Good if is_outdated => pool.close_active(active, Ended::Displaced),
                 Health::Good => return Some(active),
                 Health::Ended(_) | Health::Spoke => pool.drop_conn(active, Ended::Unhealthy),
             }

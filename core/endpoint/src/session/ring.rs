@@ -171,8 +171,8 @@ impl Keys {
     }
 }
 
-/// How long a request for a new key may take before it is repeated.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a request for a new key or conn may take before it is repeated.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of keys; the oldest one beyond it is deleted. Conns that begin together agree
 /// on a key each.
 const MAX_KEYS: usize = 16;

@@ -19,9 +19,10 @@ use tokio::{sync::watch, time::timeout};
 use zeroize::Zeroizing;
 
 use self::reloader::Reloader;
-use super::validity;
+use super::{CertificateWatch, validity, watch::CredentialsFeed};
 use crate::{
-    Expiring, ExpiryWarning, Timestamp, Validity, read_certificate_key, read_certificates,
+    Expiring, ExpiryMonitor, ExpiryWarning, Timestamp, Validity, read_certificate_key,
+    read_certificates,
 };
 
 /// What was built from the files of a certificate, its key and its authorities when they were last usable.
@@ -49,6 +50,8 @@ struct Shared<T> {
     paths: CertificatePaths,
     /// It is never locked while files are read.
     state: Mutex<State<T>>,
+    /// What the value was built from. It is empty while the value is a placeholder.
+    in_use: watch::Sender<Arc<Credentials>>,
 }
 
 struct State<T> {
@@ -78,11 +81,11 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
     /// That of `build`, or [`Error::Option`] if a file cannot be read.
     pub fn load(
         paths: CertificatePaths,
-        build: impl Fn(&Credentials) -> Result<T> + Send + 'static,
+        mut build: impl FnMut(&Credentials) -> Result<T> + Send + 'static,
     ) -> Result<Arc<Self>> {
         let credentials = paths.read()?;
         let value = build(&credentials)?;
-        Ok(Self::follow(paths, value, Some(&credentials), build))
+        Ok(Self::follow(paths, value, Some(credentials.into()), build))
     }
 
     /// Starts with `value`, which was built from `credentials` or is a placeholder. It reads no file on
@@ -90,19 +93,20 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
     pub(super) fn follow(
         paths: CertificatePaths,
         value: T,
-        credentials: Option<&Credentials>,
-        build: impl Fn(&Credentials) -> Result<T> + Send + 'static,
+        credentials: Option<Arc<Credentials>>,
+        build: impl FnMut(&Credentials) -> Result<T> + Send + 'static,
     ) -> Arc<Self> {
         let state = Mutex::new(State {
             value,
-            dates: credentials.and_then(|credentials| validity(&credentials.chain)),
+            dates: credentials.as_ref().and_then(|credentials| validity(&credentials.chain)),
             warning: ExpiryWarning::default(),
             renewal: None,
             next_check: watch::Sender::default(),
             checking_since: None,
             is_stalled: false,
         });
-        let shared = Arc::new(Shared { paths, state });
+        let in_use = watch::Sender::new(credentials.clone().unwrap_or_else(|| empty().into()));
+        let shared = Arc::new(Shared { paths, state, in_use });
         let wake = Reloader::new(shared.clone(), credentials, Box::new(build)).spawn();
         Arc::new(Self { shared, wake })
     }
@@ -111,6 +115,20 @@ impl<T: Clone + Send + 'static> CertificateFiles<T> {
     pub fn get(&self) -> T {
         self.shared.detect_hang();
         self.shared.state.lock().value.clone()
+    }
+
+    /// Returns the watch for conns whose peers these files verify.
+    pub fn watch(&self, monitor: ExpiryMonitor) -> CertificateWatch {
+        CertificateWatch::new(watch::channel(self.feed()).1, monitor)
+    }
+
+    /// Returns what the configuration in use was built from.
+    pub fn credentials(&self) -> Arc<Credentials> {
+        self.shared.in_use.borrow().clone()
+    }
+
+    pub(super) fn feed(&self) -> CredentialsFeed {
+        self.shared.in_use.subscribe()
     }
 
     /// Lets the thread check the files now, so that a dial uses what the program has just written. It waits
@@ -172,15 +190,15 @@ impl CertificatePaths {
     /// Reads the files. The credentials name no node, and the parts without a file are empty.
     pub(super) fn read(&self) -> std::result::Result<Credentials, ReadError> {
         let failed = |option| move |source| ReadError { option, source };
-        let mut chain = Vec::new();
-        let mut key = Zeroizing::default();
+        let mut read = empty();
         if let Some((cert_path, key_path)) = &self.certificate {
-            chain = read_certificates(cert_path).map_err(failed("cert"))?;
-            key = read_certificate_key(key_path).map_err(failed("key"))?;
+            read.chain = read_certificates(cert_path).map_err(failed("cert"))?;
+            read.key = read_certificate_key(key_path).map_err(failed("key"))?;
         }
-        let authorities = self.ca.as_deref().map_or(Ok(Vec::new()), read_certificates);
-        let authorities = authorities.map_err(failed("ca"))?;
-        Ok(Credentials { node: NodeId([0; 32]), chain, key, authorities })
+        if let Some(ca) = &self.ca {
+            read.authorities = read_certificates(ca).map_err(failed("ca"))?;
+        }
+        Ok(read)
     }
 
     fn all(&self) -> impl Iterator<Item = &Path> {
@@ -228,6 +246,11 @@ impl From<ReadError> for Error {
     fn from(error: ReadError) -> Self {
         Self::option(error.option, with_causes(&error.source))
     }
+}
+
+fn empty() -> Credentials {
+    let key = Zeroizing::default();
+    Credentials { node: NodeId([0; 32]), chain: Vec::new(), key, authorities: Vec::new() }
 }
 
 /// How long a dial waits for a check of the files. It then uses the snapshot.

@@ -18,11 +18,11 @@ use rustls::{
     },
     sign::{CertifiedKey, SingleCertAndKey},
 };
-use tracing::warn;
+use tokio::sync::watch;
 
 use super::{
     AuthorityVerifier, CertificateFiles, CertificatePaths, DialerVerifier, Trust, dialer_verifier,
-    mutual::PeerVerifier, server_verifier,
+    mutual::PeerVerifier, server_verifier, watch::CredentialsFeed,
 };
 use crate::{Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
 
@@ -32,7 +32,11 @@ use crate::{Expiring, ExpiryMonitor, PkiFiles, SecretKey, Validity};
 /// A transport that encrypts listens with them once they are [added](Self::add_to) to its context. If they
 /// have authorities, it also dials with them. Otherwise it dials as the node that it was built for.
 #[derive(Clone)]
-pub struct LiveCredentials(Arc<RwLock<Source>>);
+pub struct LiveCredentials {
+    source: Arc<RwLock<Source>>,
+    /// That of the source, for the watches of open conns.
+    feed: watch::Sender<CredentialsFeed>,
+}
 
 #[derive(Clone)]
 enum Source {
@@ -61,7 +65,7 @@ impl LiveCredentials {
     /// [`Error::Option`](rumormill_transport_api::Error::Option) if TLS cannot use them. Its key is
     /// `ca`, `cert` or `key`.
     pub fn new(credentials: Credentials) -> Result<Self> {
-        Ok(Self(Arc::new(RwLock::new(Source::Memory(Current::new(credentials)?.into())))))
+        Ok(Self::of(Source::Memory(Current::new(credentials)?.into())))
     }
 
     /// Reads the files for the node with `key`. A thread reads them again about a second after a change, or
@@ -91,30 +95,23 @@ impl LiveCredentials {
     /// Reads the files for mutual TLS between nodes, which verifies peers with what `peers` returns.
     pub(super) fn with_peers(
         files: &PkiFiles,
-        peers: impl Fn(Arc<Credentials>) -> Result<PeerVerifier> + Send + 'static,
+        mut peers: impl FnMut(Arc<Credentials>) -> Result<PeerVerifier> + Send + 'static,
     ) -> Result<Self> {
         Self::load(files, move |read| {
             let current = Current::of_node(read.node, read)?;
             let dialers =
                 DialerVerifier { needs_name: false, ..dialer_verifier(&read.authorities)? };
             let peers = Some(peers(current.credentials.clone())?);
-            // Open conns would hide the fault. It is no error, since peers may trust other authorities.
-            let chain = Vec::from_iter(read.chain.iter().map(|it| CertificateDer::from(&it[..])));
-            if let Some((own, intermediates)) = chain.split_first()
-                && let Err(error) = dialers.verify_client_cert(own, intermediates, UnixTime::now())
-            {
-                warn!(%error, "a peer with the same tls.ca will refuse the certificate in tls.cert");
-            }
             Ok(Current { verifier: Arc::new(dialers), peers, ..current })
         })
     }
 
     fn load(
         files: &PkiFiles,
-        build: impl Fn(&Credentials) -> Result<Current> + Send + 'static,
+        mut build: impl FnMut(&Credentials) -> Result<Current> + Send + 'static,
     ) -> Result<Self> {
         let files = CertificateFiles::load(paths(files), move |read| build(read).map(Arc::new))?;
-        Ok(Self(Arc::new(RwLock::new(Source::Files(files)))))
+        Ok(Self::of(Source::Files(files)))
     }
 
     /// Returns credentials that start as these, and are renewed from `files`. It reads no file.
@@ -124,9 +121,13 @@ impl LiveCredentials {
         let first = self.current();
         let node = first.credentials.node;
         let build = move |read: &Credentials| Current::of_node(node, read).map(Arc::new);
-        let files =
-            CertificateFiles::follow(paths(files), first.clone(), Some(&first.credentials), build);
-        Self(Arc::new(RwLock::new(Source::Files(files))))
+        let in_use = Some(first.credentials.clone());
+        let files = CertificateFiles::follow(paths(files), first, in_use, build);
+        Self::of(Source::Files(files))
+    }
+
+    fn of(source: Source) -> Self {
+        Self { feed: watch::Sender::new(source.feed()), source: Arc::new(RwLock::new(source)) }
     }
 
     /// Makes the transport that is built from `context` use these credentials. `Registry::configure_secure`
@@ -142,13 +143,16 @@ impl LiveCredentials {
     }
 
     /// Replaces the credentials by those of `other`. Further handshakes use them, and open conns
-    /// are not affected.
+    /// are closed if the new authorities do not accept their peers.
     pub fn replace_by(&self, other: &Self) {
         let new = other.source();
         if let (Source::Files(new), Source::Files(old)) = (&new, self.source()) {
             new.inherit_warning(&old);
         }
-        *self.0.write() = new;
+        let feed = new.feed();
+        let mut source = self.source.write();
+        *source = new;
+        self.feed.send_replace(feed);
     }
 
     /// Returns those of a transport, if it proves names. Dials between nodes resume sessions, which would
@@ -169,7 +173,11 @@ impl LiveCredentials {
     /// Reports the expiry of the files to `monitor`, until the last clone is dropped.
     #[doc(hidden)]
     pub fn report_to(&self, monitor: &ExpiryMonitor) {
-        monitor.add(&self.0);
+        monitor.add(&self.source);
+    }
+
+    pub(super) fn feed(&self) -> watch::Receiver<CredentialsFeed> {
+        self.feed.subscribe()
     }
 
     pub(super) fn configure_client(&self, client: &mut ClientConfig) {
@@ -192,7 +200,16 @@ impl LiveCredentials {
     }
 
     fn source(&self) -> Source {
-        self.0.read().clone()
+        self.source.read().clone()
+    }
+}
+
+impl Source {
+    fn feed(&self) -> CredentialsFeed {
+        match self {
+            Self::Files(files) => files.feed(),
+            Self::Memory(current) => watch::channel(current.credentials.clone()).1,
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{Context, Credentials, Result, with_causes};
 
-use super::{DtlsCredentials, LiveCredentials};
+use super::{CertificateWatch, DtlsCredentials, LiveCredentials};
 
 /// The latest credentials of a transport that DTLS could use. It takes fewer kinds of keys than TLS.
 #[derive(Debug)]
@@ -13,6 +13,7 @@ use super::{DtlsCredentials, LiveCredentials};
 pub struct LiveDtlsCredentials {
     live: Option<LiveCredentials>,
     state: Mutex<State>,
+    watch: CertificateWatch,
 }
 
 #[derive(Debug)]
@@ -30,7 +31,13 @@ impl LiveDtlsCredentials {
     pub fn new(context: &Context) -> Result<Self> {
         let usable = DtlsCredentials::new(context)?.into();
         let state = Mutex::new(State { tried: context.credentials.clone(), usable });
-        Ok(Self { live: LiveCredentials::with_authorities(context).cloned(), state })
+        let watch = CertificateWatch::of(context, super::credentials(context)?);
+        Ok(Self { live: LiveCredentials::with_authorities(context).cloned(), state, watch })
+    }
+
+    /// Does what [`Tls::watch`](super::Tls::watch) does.
+    pub fn watch(&self) -> CertificateWatch {
+        self.watch.restart()
     }
 
     /// Does what [`Tls::catch_up`](super::Tls::catch_up) does.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use rumormill_primitives::{LogLimiter, sync::Mutex};
-use rumormill_transport_api::{self as api, Addr, Context, Credentials, PeerIdentity};
+use rumormill_transport_api::{self as api, Addr, Context, Credentials, PeerIdentity, excerpt};
 use rustls::{
     CertificateError, Error, RootCertStore,
     client::verify_server_cert_signed_by_trust_anchor,
@@ -18,10 +18,13 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    LiveCredentials, algorithms::name_algorithm, authority_verifier::accept_authority, provider,
-    roots,
+    LiveCredentials,
+    algorithms::name_algorithm,
+    authority_verifier::accept_authority,
+    chain::{Side, chain_problem},
+    provider, roots, validity,
 };
-use crate::PkiFiles;
+use crate::{PkiFiles, Timestamp, x509};
 
 /// In the extensions of a transport, this takes the place of the node's key in TLS.
 #[derive(Clone, Debug)]
@@ -46,16 +49,54 @@ pub(super) struct PeerVerifier {
 
 impl MutualTls {
     /// Reads and follows the files. Peers need a name that matches one of `patterns`. If there is none, they need
-    /// the first name of this side's certificate.
+    /// the first name of this side's certificate. If this side `listens`, its certificate has to serve that, too.
     ///
     /// # Errors
     /// As for [`LiveCredentials::from_files`].
-    pub fn from_files(files: &PkiFiles, patterns: &[Box<str>]) -> api::Result<Self> {
+    pub fn from_files(files: &PkiFiles, patterns: &[Box<str>], listens: bool) -> api::Result<Self> {
         let log = Arc::new(Mutex::new(LogLimiter::new(MAX_LOGGED_KINDS)));
         let patterns = patterns.to_vec();
         let shared = log.clone();
-        let peers = move |own| PeerVerifier::new(own, patterns.clone(), shared.clone());
+        let mut in_use: Option<Arc<Credentials>> = None;
+        let peers = move |own: Arc<Credentials>| {
+            let problem_of = |chain| Self::refusal(chain, &own.authorities, &patterns, listens);
+            // The check of the configuration has warned of the first certificate.
+            if let Some(old) = &in_use
+                && let Some(problem) = problem_of(&own.chain)
+            {
+                if problem_of(&old.chain).is_none() {
+                    return Err(api::Error::option(
+                        "cert",
+                        format!("is not used, because {problem}"),
+                    ));
+                }
+                // It is no error, since peers may have other settings.
+                warn!("{problem}");
+            }
+            let verifier = PeerVerifier::new(own.clone(), &patterns, shared.clone())?;
+            in_use = Some(own);
+            Ok(verifier)
+        };
         Ok(Self { live: LiveCredentials::with_peers(files, peers)?, log })
+    }
+
+    /// Returns why peers that have these authorities and patterns would refuse this side's `chain`.
+    pub fn refusal(
+        chain: &[Vec<u8>],
+        authorities: &[Vec<u8>],
+        patterns: &[Box<str>],
+        listens: bool,
+    ) -> Option<String> {
+        let sides = [Some(Side::Dialer), listens.then_some(Side::Listener)];
+        let problem = sides.into_iter().find_map(|side| chain_problem(chain, authorities, side?));
+        let problem =
+            problem.or_else(|| name_problem(chain.first()?, &or_own_name(patterns, chain)))?;
+        Some(format!("peers with the same [tls] will refuse the certificate, since it {problem}"))
+    }
+
+    /// Whether this side's certificate has expired.
+    pub fn has_expired(&self) -> bool {
+        validity(&self.live.credentials().chain).is_some_and(|dates| dates.end < Timestamp::now())
     }
 
     /// Returns the context from which TLS is configured in place of `of_node`.
@@ -84,14 +125,10 @@ impl MutualTls {
 impl PeerVerifier {
     fn new(
         credentials: Arc<Credentials>,
-        mut patterns: Vec<Box<str>>,
+        patterns: &[Box<str>],
         log: RefusalLog,
     ) -> api::Result<Self> {
-        if patterns.is_empty() {
-            // Further names, such as localhost, may be in the certificates of other services, too.
-            patterns
-                .extend(credentials.chain.first().and_then(|own| names(own).into_iter().next()));
-        }
+        let patterns = or_own_name(patterns, &credentials.chain);
         let roots = roots(&credentials.authorities)?;
         let algorithms = provider().signature_verification_algorithms;
         Ok(Self { patterns, roots, algorithms, credentials, log })
@@ -118,14 +155,16 @@ impl PeerVerifier {
     }
 
     pub(super) fn verify_names(&self, certificate: &[u8]) -> Result<(), Error> {
-        let names = names(certificate);
-        if names.iter().any(|name| self.patterns.iter().any(|pattern| matches(pattern, name))) {
-            return Ok(());
-        }
+        let Some(problem) = name_problem(certificate, &self.patterns) else { return Ok(()) };
         // Only this error tells the peer the reason, and it has no room for the names.
+        let names = names(certificate);
         if let Some(unlogged) = self.log.lock().admit(names.concat(), Instant::now()) {
             let accepted = &self.patterns;
-            warn!(?names, ?accepted, "tls.names accepts no name in a peer's certificate{unlogged}");
+            warn!(
+                ?names,
+                ?accepted,
+                "tls.names accepts no name in a peer's certificate, which {problem}{unlogged}"
+            );
         }
         Err(CertificateError::ApplicationVerificationFailure.into())
     }
@@ -140,12 +179,60 @@ pub(super) fn identity(
     names.find(|name| expected.is_none_or(|it| matches(it, name))).map(PeerIdentity::Name)
 }
 
+fn or_own_name(patterns: &[Box<str>], own: &[Vec<u8>]) -> Vec<Box<str>> {
+    if !patterns.is_empty() {
+        return patterns.to_vec();
+    }
+    // Further names, such as localhost, may be in the certificates of other services, too.
+    own.first().into_iter().flat_map(|own| names(own)).take(1).collect()
+}
+
+/// Returns why no pattern accepts the certificate. The text continues "the certificate".
+fn name_problem(certificate: &[u8], patterns: &[Box<str>]) -> Option<String> {
+    let names = names(certificate);
+    if names.iter().any(|name| patterns.iter().any(|pattern| matches(pattern, name))) {
+        return None;
+    }
+    Some(match (svid_problem(certificate), names.first()) {
+        (Some(problem), _) => format!("proves no SPIFFE ID, because it {problem}"),
+        (None, Some(name)) => format!("is for {}, a name outside of tls.names", excerpt(name)),
+        (None, None) => "has no DNS name and no URI".into(),
+    })
+}
+
+/// Returns why a certificate with a SPIFFE ID is no X509-SVID of a workload (sections 2 and 5.2).
+fn svid_problem(certificate: &[u8]) -> Option<&'static str> {
+    let uris = || {
+        let all = x509::extension(certificate, x509::SUBJECT_ALT_NAME);
+        x509::tagged(all.unwrap_or_default(), x509::URI)
+    };
+    let constraints = x509::extension(certificate, BASIC_CONSTRAINTS);
+    let usages = x509::extension(certificate, KEY_USAGE).and_then(|bits| bits.get(1));
+    if !uris().any(is_spiffe_id) {
+        None
+    } else if uris().count() > 1 {
+        Some("has more than one URI")
+    } else if constraints.is_some_and(|it| it.starts_with(IS_AUTHORITY))
+        || usages.is_some_and(|usages| usages & SIGNS_CERTIFICATES_OR_LISTS != 0)
+    {
+        Some("may sign certificates or revocation lists")
+    } else {
+        None
+    }
+}
+
+fn is_spiffe_id(uri: &[u8]) -> bool {
+    uri.get(..SPIFFE.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SPIFFE))
+}
+
 /// Returns the URIs of a certificate, and then its DNS names.
-fn names(certificate: &[u8]) -> Vec<Box<str>> {
+pub(super) fn names(certificate: &[u8]) -> Vec<Box<str>> {
+    let is_no_svid = svid_problem(certificate).is_some();
     let der = CertificateDer::from(certificate);
     let Ok(certificate) = webpki::EndEntityCert::try_from(&der) else { return Vec::new() };
     // Any text can be a URI here. Without a scheme it would pass as a DNS name, and evade an authority's constraints.
     let uris = certificate.valid_uri_names().filter(|uri| uri.contains("://"));
+    let uris = uris.filter(|uri| !(is_no_svid && is_spiffe_id(uri.as_bytes())));
     uris.chain(certificate.valid_dns_names()).map(Into::into).collect()
 }
 
@@ -168,6 +255,12 @@ fn matches(pattern: &str, name: &str) -> bool {
 
 /// How many peers the log tells apart.
 const MAX_LOGGED_KINDS: usize = 256;
+const SPIFFE: &[u8] = b"spiffe://";
+/// The object identifiers of extensions, and what they begin with for an authority (RFC 5280, section 4.2.1).
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
+const IS_AUTHORITY: &[u8] = &[0x01, 0x01, 0xff];
+const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
+const SIGNS_CERTIFICATES_OR_LISTS: u8 = 0b110;
 
 #[cfg(test)]
 mod tests {

@@ -46,10 +46,13 @@ impl NamedServer {
     ) -> Result<Self> {
         let certificate = Some((cert.into(), key.into()));
         let paths = CertificatePaths { certificate, ca: ca.map(Into::into) };
-        Self::new(versions, &paths.read()?)
+        let credentials = paths.read()?;
+        let server = Self::new(versions, &credentials)?;
+        check_dates(&credentials, Timestamp::now()).map(|()| server)
     }
 
-    /// Does what [`load_for`](Self::load_for) does, for files that have been read.
+    /// Does what [`load_for`](Self::load_for) does, for files that have been read. It checks no dates, so that
+    /// an expired certificate does not keep new authorities from being used.
     ///
     /// # Errors
     /// As for [`load`](Self::load).
@@ -71,7 +74,6 @@ impl NamedServer {
             .map_err(|error| unusable("provider", &error))?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(certified(credentials)?));
-        check_dates(credentials, Timestamp::now())?;
         config.session_storage = Arc::new(NoSessionStorage);
         config.send_tls13_tickets = 0;
         Ok(Self { config: config.into() })

@@ -42,6 +42,7 @@ pub(super) async fn dial(
     let (connected, mut info) =
         connect(addr, FACTORY.scheme, settings.caps(), &settings.ws, fault).await?;
     let socket = TlsSocket::from(connected.stream);
+    let watch = config.nodes.tls.watch();
     let tls = either.unwrap_or(&dialing.connector).connect(name, socket).await;
     let mut tls = tls.map_err(|error| failure(addr, error))?;
     let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default();
@@ -57,7 +58,12 @@ pub(super) async fn dial(
         Error::Unreachable { source, .. } => failure(addr, source),
         error => error,
     })?;
-    Ok(conn(split(tls, true), info, Role::Client, &settings.ws, rest))
+    let halves = split(tls, true);
+    // As in a browser, a web server is verified only once.
+    if web_servers.is_none() {
+        info.renewal = halves.0.watch(watch);
+    }
+    Ok(conn(halves, info, Role::Client, &settings.ws, rest))
 }
 
 /// Returns the authorities of web servers, if the listener has to be one.

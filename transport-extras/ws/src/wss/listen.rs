@@ -92,6 +92,7 @@ impl Shared {
         // Without a certificate for browsers, all clients need one themselves.
         let web = self.web.as_ref().filter(|_| !is_node);
         let server = web.map_or_else(|| self.config.server.clone(), WebCertificate::server);
+        let watch = self.config.nodes.tls.watch();
         let tls = hello.into_stream(server).await;
         let tls =
             tls.inspect_err(|error| self.config.nodes.tls.log_stream_refusal(&info.remote, error));
@@ -108,7 +109,9 @@ impl Shared {
         let failed = |e| Error::io("accepting a WebSocket", e);
         tls.write_all(&response).await.map_err(failed)?;
         tls.flush().await.map_err(failed)?;
-        Ok(Some(conn(split(tls, true), info, Role::Server, &self.rules.settings, buffer)))
+        let halves = split(tls, true);
+        halves.0.watch(watch);
+        Ok(Some(conn(halves, info, Role::Server, &self.rules.settings, buffer)))
     }
 }
 
