@@ -330,6 +330,7 @@ impl Queue {
     }
 
     fn confirm(&mut self, context: &mut TopicContext, range: &MessageRange) {
+        self.parked.on_acked(range.first);
         self.forget(range);
         context.stats.confirmed += u64::from(range.block.count());
     }

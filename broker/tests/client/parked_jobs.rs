@@ -42,10 +42,8 @@ async fn a_backlog_is_done_soon_after_an_outage_of_ten_minutes() {
             outage: Some(Fault { time: Duration::ZERO..600 * SECOND, symptom }),
             ..Scenario::new(1_000, SECOND, vec![HEALTHY; 4])
         };
-        // Jobs that have ended their workers are tried one at a time.
-        let pass = if matches!(symptom, Symptom::Crash | Symptom::Close) { 1_000 } else { 250 };
         for job in scenario.run().await.jobs {
-            assert!(job.done_at.unwrap() < (600 + pass + 120) * SECOND, "{symptom:?}: {job:?}");
+            assert!(job.done_at.unwrap() < (600 + 250 + 120) * SECOND, "{symptom:?}: {job:?}");
         }
     }
 }
@@ -102,20 +100,32 @@ async fn parked_jobs_that_crash_or_hang_their_workers_hold_up_no_new_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn jobs_that_have_crashed_their_workers_are_tried_one_at_a_time() {
-    let shop = Shop::with_costly(20, Symptom::Crash).await;
-    shop.faults.lock().bad_jobs = None;
-    let start = Instant::now();
+async fn each_success_lets_one_more_job_be_tried_that_has_crashed_its_worker() {
+    let shop = Shop::new(TopicConfig::queue()).await;
+    shop.faults.lock().outage = Some(Symptom::Crash);
+    shop.publish(GOOD, 100).await;
+    pass(400 * SECOND).await;
+    assert_eq!(shop.stats().parked_jobs.messages, 100);
+    shop.faults.lock().outage = None;
+    let mut most = 0;
     while let stats = shop.stats()
-        && stats.confirmed < 20
+        && stats.confirmed < 100
     {
-        assert!(
-            shop.server.broker.parked_jobs(&name("jobs"), .., 20).unwrap().len() as u64 + 1
-                >= stats.queued.messages
-        );
-        assert!(start.elapsed() < (75 + 20 + 5) * SECOND, "{stats:?}");
+        let waiting = shop.server.broker.parked_jobs(&name("jobs"), .., 100).unwrap().len() as u64;
+        let tried = stats.queued.messages - waiting;
+        assert!(tried <= stats.confirmed + 1, "{stats:?}");
+        most = most.max(tried);
         pass(SECOND / 4).await;
     }
+    assert!(most >= 4, "all workers take part");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_bad_job_crashes_a_worker_about_once_an_hour() {
+    let shop = Shop::with_costly(1, Symptom::Crash).await;
+    pass(Duration::from_hours(24)).await;
+    let crashes = shop.stats().redelivered;
+    assert!((28..=40).contains(&crashes), "{crashes}");
 }
 
 #[tokio::test(start_paused = true)]
