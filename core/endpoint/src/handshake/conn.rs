@@ -1,6 +1,6 @@
 //! A conn during its handshake: sending and receiving within bounds.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{ClockDifference, Timestamp};
@@ -170,7 +170,7 @@ impl<'a> HandshakeConn<'a> {
         let max_frame = self.info.caps.max_message.min(claims.max_frame as usize);
         // A peer with a lower limit is refused before it gets a part.
         self.max_part = max_frame.clamp(MIN_MAX_FRAME, MAX_HANDSHAKE_MESSAGE);
-        self.joiner = Some(parts::Joiner::new(MAX_HANDSHAKE_BYTES));
+        self.joiner = Some(parts::Joiner::new(MAX_JOINED_BYTES));
     }
 
     /// Returns the parts in which a message is sent.
@@ -221,6 +221,7 @@ impl<'a> HandshakeConn<'a> {
             let sent = Instant::now();
             let first_sent = *first_sent.get_or_insert(sent);
             let mut waits_since = sent;
+            let mut has_part = false;
             loop {
                 let repeat_at = move || waits_since + first_timeout() * (1 << repetitions.min(8));
                 let until = if is_lossy { deadline.min(repeat_at()) } else { deadline };
@@ -237,7 +238,11 @@ impl<'a> HandshakeConn<'a> {
                 };
                 let Some(whole) = whole else {
                     // A part of the reply shows that the path works. The rest follows at once, or was lost.
-                    (waits_since, repetitions) = (Instant::now(), 0);
+                    // Only the first one counts, since stray parts would otherwise put the repetition off for good.
+                    if !mem::replace(&mut has_part, true) {
+                        waits_since = Instant::now();
+                        repetitions = 0;
+                    }
                     continue;
                 };
                 match is_reply(self, &whole) {
@@ -289,7 +294,7 @@ impl<'a> HandshakeConn<'a> {
         }
     }
 
-    /// Returns the next message that is no refusal of this node, unless the peer has sent too much.
+    /// Returns the next message that is no refusal of this node, unless the peer of a stream has sent too much.
     pub(crate) async fn next(&mut self, deadline: Instant) -> HandshakeResult<Bytes> {
         loop {
             if let Some(whole) = self.next_part(deadline).await? {
@@ -318,6 +323,10 @@ impl<'a> HandshakeConn<'a> {
 
     async fn next_message(&mut self, deadline: Instant) -> HandshakeResult<Bytes> {
         while self.arrived.is_empty() {
+            // During a flood the reader never waits, so no timeout would end it.
+            if self.received_bytes > MAX_HANDSHAKE_BYTES && Instant::now() >= deadline {
+                return Err(HandshakeError::Silent);
+            }
             match timeout_at(deadline, self.reader.recv(&mut self.arrived)).await {
                 Ok(Ok(())) => (),
                 Ok(Err(_)) if !self.arrived.is_empty() => (),
@@ -330,8 +339,9 @@ impl<'a> HandshakeConn<'a> {
             }
         }
         let whole = self.arrived.remove(0);
-        self.received_bytes += whole.len() + 64;
-        if self.received_bytes <= MAX_HANDSHAKE_BYTES {
+        self.received_bytes = self.received_bytes.saturating_add(whole.len() + 64);
+        // Any host can send datagrams in the peer's name, so they end no handshake.
+        if self.received_bytes <= MAX_HANDSHAKE_BYTES || self.is_lossy() {
             Ok(whole)
         } else {
             rejected(Rejected::Unexpected)
@@ -364,7 +374,9 @@ impl<'a> HandshakeConn<'a> {
     /// side's was.
     fn keep_frame(&mut self, whole: Bytes) {
         let is_encrypted = || matches!(EncryptedHead::parse(&whole), Ok(Some(_)));
-        if Frame::parse(whole.clone()).is_ok() || is_encrypted() {
+        // The peer sends a frame again that is not kept.
+        let has_room = self.received_bytes <= MAX_HANDSHAKE_BYTES;
+        if has_room && (Frame::parse(whole.clone()).is_ok() || is_encrypted()) {
             self.early.push(whole);
         }
     }
@@ -456,8 +468,10 @@ pub(crate) fn rejected<T>(why: Rejected) -> HandshakeResult<T> {
 }
 
 /// The bytes that a peer may send before it is authenticated. Each message counts for 64 bytes
-/// more.
+/// more. Over datagrams, the handshake goes on beyond it, but keeps no further frames.
 const MAX_HANDSHAKE_BYTES: usize = 64 << 10;
+/// The length of a message in parts, of which 16 may be incomplete at a time.
+const MAX_JOINED_BYTES: usize = MAX_HANDSHAKE_BYTES / 16;
 /// How long to wait for a reply over datagrams before the message is sent again; doubles each time.
 const MIN_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_FIRST_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);

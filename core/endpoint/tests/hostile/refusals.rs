@@ -86,6 +86,44 @@ async fn a_forged_refusal_does_not_end_a_handshake_over_datagrams() {
     proxy.abort();
 }
 
+/// Forwards datagrams between the first dialer and the victim, except for the first confirmation. From then on,
+/// the dialer gets `stray` every 100 ms.
+async fn send_strays(registry: &Registry, mut listener: AnyListener, stray: Bytes) {
+    let mut dialer = listener.accept().await.expect("a dialer");
+    let mut victim = registry.dial(&Target::new(addr(DATAGRAM))).await.expect("it listens");
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    let mut has_dropped = false;
+    loop {
+        tokio::select! {
+            messages = recv(&mut dialer) => for whole in messages {
+                let is_hello = matches!(HandshakeMessage::parse(&whole), Ok(Some(_)));
+                if is_hello || std::mem::replace(&mut has_dropped, true) {
+                    send(&mut victim, [whole]).await;
+                }
+            },
+            replies = recv(&mut victim) => send(&mut dialer, replies).await,
+            _ = ticks.tick(), if has_dropped => send(&mut dialer, vec![stray.clone(); 64]).await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stray_datagrams_neither_end_a_handshake_nor_put_off_its_retransmits() {
+    let fragment = Bytes::from_static(b"\x01\x13\0\0\0\0\0\0\0\0\0\x02x");
+    for stray in [fragment, Bytes::from(vec![0; 1200])] {
+        let victim = Victim::at(&[DATAGRAM]).await;
+        let listener = listener(&victim.registry, PROXY).await;
+        let registry = victim.registry.clone();
+        let proxy = tokio::spawn(async move { send_strays(&registry, listener, stray).await });
+        let (dialer, _inboxes) =
+            Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
+        let began = Instant::now();
+        dialer.connect_once(&addr(PROXY)).await.expect("the retransmit arrives");
+        assert!(began.elapsed() < Duration::from_secs(1));
+        proxy.abort();
+    }
+}
+
 /// A listener that does not reply but with refusals, genuine or replayed.
 async fn refused_by(nonce: Option<Nonce>) -> (Error, Duration) {
     let registry = registry(&Network::new(7));
