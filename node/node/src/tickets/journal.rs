@@ -21,7 +21,7 @@ pub(crate) struct Journal(PathBuf);
 pub(crate) struct Record {
     pub(crate) kind: Kind,
     pub(crate) at: u64,
-    /// The invitation or the node.
+    /// The invitation, the node, or the copy of the state directory for which all invitations were cancelled.
     pub(crate) id: NodeId,
     /// The end of an invitation, or else 0.
     pub(crate) until: u64,

@@ -1,10 +1,11 @@
 //! Notes where the key of a state directory was made, so that a copy of the directory can be recognized.
 //!
-//! Only an invitation depends on the note. A directory that was moved starts as the same node.
+//! Only invitations depend on the note. A directory that was moved starts as the same node.
 
 use std::{collections::BTreeSet, env, fs, path::Path};
 
 use rumormill_identity::SecretKey;
+use rumormill_transport_api::NodeId;
 
 use super::{StateDir, StateError, replace_file, replace_key};
 
@@ -33,6 +34,12 @@ impl StateDir {
     pub(crate) fn is_issuer_of_0_3(&self) -> bool {
         let has_keys = self.key_file().exists() && self.issuer_key_file().exists();
         has_keys && self.key_origin() == KeyOrigin::Unknown
+    }
+
+    /// If the directory is a copy, returns what tells it from other copies.
+    pub(crate) fn id_of_copy(&self) -> Option<NodeId> {
+        let id = || NodeId(blake3::hash(file_hash(&self.key_file()).as_bytes()).into());
+        (self.key_origin() == KeyOrigin::Elsewhere).then(id)
     }
 
     pub(crate) fn key_origin(&self) -> KeyOrigin {

@@ -172,7 +172,6 @@ fn an_issuer_is_restored_from_its_backup() {
     fs::write(first.state("revocations"), "damaged").unwrap();
     let node = first.start(&format!("node --join {}", member.address()));
     node.wait_for_stderr(|line| line.contains("revocations is damaged"));
-    first.run("cancel --all");
     assert_eq!(first.listed("removals", "name"), ["third"]);
     node.wait_for_stdout(|line| line.starts_with("joined ") && line.ends_with("\"second\""));
     first.run("leave");
@@ -180,17 +179,26 @@ fn an_issuer_is_restored_from_its_backup() {
 }
 
 #[test]
-fn a_restored_issuer_warns_of_the_open_invitations_in_its_backup() {
+fn a_restored_issuer_cancels_the_open_invitations_once_for_each_copy() {
     let first = Machine::new();
-    let node = first.start_first();
-    first.run("invite");
-    first.run("leave");
-    node.finish();
-    first.copy_dir("rumormill", "backup");
-    for (dir, warns) in [("rumormill", false), ("backup", true)] {
-        let node = first.start(&format!("node --state-dir {dir} --admin node.sock"));
-        first.run("leave --admin node.sock");
-        assert_eq!(node.finish().stderr.contains("rumormill cancel --all"), warns, "{dir}");
+    let restart = |node: Daemon, is_restored| {
+        first.run("leave");
+        node.finish();
+        if is_restored {
+            first.copy_dir("rumormill", "backup");
+            fs::remove_dir_all(first.state("")).unwrap();
+            fs::rename(first.path("backup"), first.path("rumormill")).unwrap();
+        }
+        first.start("node")
+    };
+    let mut node = first.start_first();
+    for _ in 0..2 {
+        first.run("invite");
+        node = restart(node, false);
+        assert_eq!(first.listed("invitations", "id").len(), 1);
+        node = restart(node, true);
+        node.wait_for_stderr(|line| line.contains("has cancelled its open invitations"));
+        assert_eq!(first.listed("invitations", "id"), [""; 0]);
     }
 }
 

@@ -10,7 +10,7 @@ use rumormill_endpoint::{Config, Endpoint, Ticket};
 use rumormill_identity::SecretKey;
 use rumormill_protocol::{Protocols, REVOCATIONS_PROTOCOL};
 use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport};
+use rumormill_transport_api::{Addr, AddrUse, Delivery, NodeId, Transport, with_causes};
 use tokio::{
     task::JoinSet,
     time::{Instant, timeout_at},
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::{Admitter, DAY};
 use crate::{
     join::saved_members,
-    tickets::{IssuerKey, KeyOrigin, revocation_set::decode},
+    tickets::{IssuerKey, revocation_set::decode},
 };
 
 impl Admitter {
@@ -28,8 +28,8 @@ impl Admitter {
     pub(crate) async fn catch_up(self: &Arc<Self>, registry: &Registry, loaded: &Loaded) {
         let policy = self.policy();
         let (Some(issuer), Some(dir)) = (policy.issuer(), self.state_dir.clone()) else { return };
-        let (mut members, origin) =
-            self.on_disk(move |_| (saved_members(dir.path()), dir.key_origin())).await;
+        let (mut members, copy) =
+            self.on_disk(move |_| (saved_members(dir.path()), dir.id_of_copy())).await;
         let removed = self.revoked.lock().serials();
         members.retain(|it| it.node.is_none_or(|node| !removed.contains(&Ticket::serial_of(node))));
         let addrs = members.into_iter().map(|it| it.addr).chain(loaded.settings.join.clone());
@@ -41,15 +41,21 @@ impl Admitter {
             replies = self.ask_all(endpoint, addrs, loaded.settings.endpoint.timeouts.dial).await;
             info!(replies, "asked members for the removals that this node has missed");
         }
-        if origin == KeyOrigin::Elsewhere
-            && self.on_disk(Self::open_invitations).await.is_ok_and(|open| !open.is_empty())
-        {
-            warn!(
-                "this issuer runs from a copy of its state directory, which has open invitations; if it \
-                 is a backup, they may have been used or cancelled since: run `rumormill cancel --all`"
-            );
+        let Some(copy) = copy else { return };
+        match self.on_disk(move |this| this.cancel_once_in(copy)).await {
+            Ok(open) if open.is_empty() => (),
+            Ok(open) => warn!(
+                open = open.len(),
+                "this issuer runs from a copy of its state directory, so it has cancelled its open \
+                 invitations, which may have been used since; run `rumormill invite` for new ones"
+            ),
+            Err(error) => warn!(
+                error = with_causes(&error),
+                "this issuer runs from a copy of its state directory, and cannot cancel its open \
+                 invitations; run `rumormill cancel --all` once that is fixed"
+            ),
         }
-        if replies == 0 && origin == KeyOrigin::Elsewhere {
+        if replies == 0 {
             warn!(
                 "the state directory of this issuer was copied or moved, and no member has replied; if it \
                  is a backup, it lacks later removals until one does: join a member that runs"

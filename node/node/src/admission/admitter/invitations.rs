@@ -128,18 +128,28 @@ impl Admitter {
 
     /// Cancels all invitations, and returns those that were listed as open.
     pub async fn cancel_all(self: &Arc<Self>) -> Result<Vec<OpenInvitation>, CancelError> {
-        let cancelled = self.on_disk(|this| {
-            let policy = this.policy();
-            let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
-            let open = this.open_invitations()?;
-            // The ledger is beside the key, so it keeps them cancelled even if the state directory is lost.
-            this.note(issuer, open.iter().map(|it| Entry::cancellation(it.id)).collect())?;
-            let record = Record::new(Kind::CancelledAll, this.now(), this.endpoint.node());
-            issuer.journal.append(&record)?;
-            warn!(open = open.len(), "cancelled all invitations");
-            Ok(open)
-        });
-        cancelled.await
+        let open = self.on_disk(|this| this.cancel_all_as(this.endpoint.node())).await?;
+        warn!(open = open.len(), "cancelled all invitations");
+        Ok(open)
+    }
+
+    /// Cancels all invitations, unless that was done in this copy of the state directory. A backup does not know
+    /// which of them were used or cancelled after it.
+    pub(super) fn cancel_once_in(&self, copy: NodeId) -> Result<Vec<OpenInvitation>, CancelError> {
+        let policy = self.policy();
+        let records = policy.issuer().ok_or(CancelError::NoIssuerKey)?.journal.read()?.whole;
+        let is_done = records.iter().any(|it| it.kind == Kind::CancelledAll && it.id == copy);
+        if is_done { Ok(Vec::new()) } else { self.cancel_all_as(copy) }
+    }
+
+    fn cancel_all_as(&self, id: NodeId) -> Result<Vec<OpenInvitation>, CancelError> {
+        let policy = self.policy();
+        let issuer = policy.issuer().ok_or(CancelError::NoIssuerKey)?;
+        let open = self.open_invitations()?;
+        // The ledger is beside the key, so it keeps them cancelled even if the state directory is lost.
+        self.note(issuer, open.iter().map(|it| Entry::cancellation(it.id)).collect())?;
+        issuer.journal.append(&Record::new(Kind::CancelledAll, self.now(), id))?;
+        Ok(open)
     }
 }
 
