@@ -15,15 +15,15 @@ use tracing::{info, warn};
 use crate::{
     Member, MemberStatus, Time, Via,
     detector::neighbors::MAX_NEIGHBORS,
-    driver::{Driver, now},
+    driver::{Driver, member_list::unpack_all, now},
     message::{Body, encode_body},
 };
 
 /// What was reported about members that are not reached.
 #[derive(Debug)]
 pub(super) struct Reachability {
-    /// The addresses of each member that are not dialled.
-    excluded: BTreeMap<NodeId, Vec<Addr>>,
+    /// For each address of a member that is not dialled, the setting that would allow it.
+    excluded: BTreeMap<NodeId, Vec<Option<&'static str>>>,
     /// The live members to which no address leads, or not all transports.
     unreached: BTreeMap<(NodeId, Loss), Unreached>,
     excluded_lines: EventLimiter,
@@ -89,11 +89,11 @@ const MIN_USE: Duration = Duration::from_secs(30);
 const USE_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Driver {
-    /// Warns of the addresses of a member that this node does not dial, once of each.
+    /// Warns of the addresses of a member that this node does not dial, once for each setting that is the cause.
     pub(super) fn report_excluded(&mut self, node: NodeId, excluded: &[(Addr, DialDenied)]) {
-        let addrs = excluded.iter().map(|(addr, _)| addr.clone()).collect();
-        let new = self.reachability.exclude(node, addrs);
-        for (addr, why) in excluded.iter().filter(|(addr, _)| new.contains(addr)) {
+        let settings = excluded.iter().map(|(_, why)| why.setting()).collect();
+        for index in self.reachability.exclude(node, settings) {
+            let (addr, why) = &excluded[index];
             if let Some(dropped) = self.reachability.excluded_lines.admit(Instant::now()) {
                 let setting = why.setting();
                 let unreported = non_zero(dropped);
@@ -165,6 +165,13 @@ impl Driver {
 
     fn check_verdict(&mut self, node: NodeId, now: Time) {
         let Some(verdict) = self.endpoint.route_verdict(node) else { return };
+        let advertised =
+            self.swim.member(node).map(|member| unpack_all(&member.record().addresses).len());
+        if advertised.is_some() && self.reachability.excluded.get(&node).map(Vec::len) == advertised
+        {
+            // A relay is needed because this node dials none of the addresses, and the log has that cause already.
+            return;
+        }
         for (loss, fault) in
             [(Loss::Transport, RouteFault::Fallback), (Loss::Direct, RouteFault::Relayed)]
         {
@@ -229,6 +236,10 @@ impl Driver {
                 %node, name, why, unreported,
                 "a member is alive, but this node cannot reach it"
             ),
+            (Change::Lost, _) if why.contains("certificate") => warn!(
+                %node, name, why, unreported,
+                "a transport to a member has failed because of a certificate, and its traffic takes another route"
+            ),
             (Change::Lost, Loss::Transport) if verdict.calls_use_datagrams => warn!(
                 %node, name, why, unreported,
                 "only datagrams reach a member, which is slower and carries no transfer; check the firewall for its other addresses"
@@ -255,14 +266,19 @@ impl Driver {
 }
 
 impl Reachability {
-    /// Notes the addresses of a member that are not dialled. Returns those that were not noted before.
-    fn exclude(&mut self, node: NodeId, addrs: Vec<Addr>) -> Vec<Addr> {
-        if addrs.is_empty() {
+    /// Notes the settings that exclude addresses of a member. Returns the indexes of those that have excluded none before.
+    fn exclude(&mut self, node: NodeId, settings: Vec<Option<&'static str>>) -> Vec<usize> {
+        let is_new = |index: &usize| {
+            let mut earlier = settings[..*index].iter().chain(self.excluded.values().flatten());
+            !earlier.any(|known| *known == settings[*index])
+        };
+        let new = (0..settings.len()).filter(is_new).collect();
+        if settings.is_empty() {
             self.excluded.remove(&node);
-            return Vec::new();
+        } else {
+            self.excluded.insert(node, settings);
         }
-        let known = self.excluded.insert(node, addrs.clone()).unwrap_or_default();
-        addrs.into_iter().filter(|addr| !known.contains(addr)).collect()
+        new
     }
 
     /// Notes whether no address leads to a peer with this status. Returns a change that is to be reported.
@@ -382,14 +398,13 @@ mod tests {
     }
 
     #[test]
-    fn each_excluded_address_is_told_once() {
-        let addrs = |ports: &[u16]| -> Vec<Addr> {
-            ports.iter().map(|port| format!("tcp://127.0.0.1:{port}").parse().unwrap()).collect()
-        };
+    fn each_setting_that_excludes_addresses_is_reported_once() {
+        let [loopback, names] = [Some("reach.loopback"), Some("reach.names")];
+        let other = NodeId([2; 32]);
         let mut state = Reachability::default();
-        assert_eq!(state.exclude(NODE, addrs(&[1, 2])), addrs(&[1, 2]));
-        assert_eq!(state.exclude(NODE, addrs(&[1, 2, 3])), addrs(&[3]));
-        assert_eq!(state.exclude(NODE, addrs(&[])), []);
+        assert_eq!(state.exclude(NODE, vec![loopback, loopback]), [0]);
+        assert_eq!(state.exclude(other, vec![loopback, names]), [1]);
+        assert!([NODE, other].iter().all(|node| state.exclude(*node, Vec::new()).is_empty()));
         assert!(state.excluded.is_empty());
     }
 

@@ -23,7 +23,7 @@ pub(crate) async fn warn_while_relayed(endpoint: Arc<Endpoint>) {
             Some(true) => warn!(
                 relayed,
                 direct,
-                "most members reach this node only through a relay; open its port, or set advertise to an address that they can dial"
+                "most members reach this node only through a relay; open its port, or set advertise to an address that they can dial, and that their reach.* allows"
             ),
             Some(false) => info!("most members no longer need a relay to reach this node"),
             None => (),

@@ -12,7 +12,7 @@ use std::{
 
 use rumormill_gossip::{Event, Profile, ProfileError};
 use rumormill_primitives::task::boxed;
-use rumormill_transport_api::{Addr, LocalFault};
+use rumormill_transport_api::{Addr, LocalFault, Transport};
 use tokio::{
     sync::{
         broadcast::{self, error::RecvError},
@@ -80,6 +80,12 @@ impl NodeCore {
         let conflicts = AddressConflicts::new(self.gossip.clone(), own_addrs, probe_interval);
         if !bound.is_empty() {
             self.spawn(boxed(conflicts.run()));
+        }
+        // A Unix socket has no port to open, and members on other machines always need a relay.
+        let has_port = |addr: &Addr| {
+            self.registry.transport(addr.scheme()).is_ok_and(|it| !it.caps().local_only)
+        };
+        if bound.iter().any(has_port) {
             self.spawn(boxed(warn_while_relayed(self.endpoint.clone())));
         }
         if self.bound().has_unspecified() {
