@@ -53,7 +53,7 @@ use std::{mem, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use rumormill_registry::Catalog;
-use rumormill_transport_api::{hide_password, hide_passwords};
+use rumormill_transport_api::{hide_login, hide_passwords};
 use tokio::runtime::{Builder, Runtime};
 use tracing::level_filters::LevelFilter;
 
@@ -153,10 +153,11 @@ fn raise_descriptor_limit(command: &Command) {
 
 fn parse_and_run() -> ExitCode {
     let matches = help::for_terminal(program()).try_get_matches();
+    let name = matches.as_ref().ok().and_then(|it| it.subcommand_name()).map(String::from);
     let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
     let Cli { command, log } = cli.unwrap_or_else(|error| exit_with(&error));
     log::init(log.unwrap_or(LevelFilter::WARN));
-    let code = run(command, log).unwrap_or_else(|error| report(&error));
+    let code = run(command, log).unwrap_or_else(|error| report(&error, &name.unwrap_or_default()));
     output::flush();
     code
 }
@@ -166,7 +167,7 @@ fn exit_with(error: &clap::Error) -> ! {
     let text = error.to_string();
     // Whole values first, since a password may have spaces.
     let values = error.context().map(|(_, value)| value.to_string());
-    let no_password = values.fold(text.clone(), |text, it| text.replace(&it, &hide_password(&it)));
+    let no_password = values.fold(text.clone(), |text, it| text.replace(&it, &hide_login(&it)));
     let hidden = output::hide_secrets(&no_password);
     if hidden == text {
         error.exit();
@@ -205,11 +206,15 @@ fn run(command: Command, log: Option<LevelFilter>) -> Result<ExitCode> {
 }
 
 /// Prints an error with its causes, and returns the exit code.
-fn report(error: &Error) -> ExitCode {
+fn report(error: &Error, command: &str) -> ExitCode {
     if error.is_broken_pipe() {
         return ExitCode::SUCCESS;
     }
-    with_options(&error.text(), error.peer()).lines().for_each(output::error);
+    // The other commands take certificates from the settings of a node.
+    let has_ca = |command: &clap::Command| command.get_arguments().any(|it| it.get_id() == "ca");
+    let has_options = Cli::command().find_subcommand(command).is_some_and(has_ca);
+    let text = if has_options { with_options(&error.text(), error.peer()) } else { error.text() };
+    text.lines().for_each(output::error);
     if error.is_usage() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
 }
 

@@ -3,8 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod issuers;
+mod own_certificate;
 #[cfg(target_os = "linux")]
 mod steps;
+mod trust;
 
 use std::{fs, path::Path, time::Duration};
 
@@ -209,16 +211,15 @@ async fn an_authority_is_replaced_without_a_restart() {
         until(|| node.operator().certificate_expires().unwrap() < former).await;
         join_and_call(of_new.required(), &node).await.unwrap();
         join_and_call(of_old.required(), &node).await.unwrap_err();
-        // A peer that has had a session resumes none. Over quic, it would share its open connection.
-        if scheme != "quic" {
-            let target = Target::new(node.addresses()[0].clone());
-            let trial = async {
-                let mut conn = earlier.operator().registry().dial(&target).await?;
-                Ok(rumormill::Reader::recv(&mut conn.reader, &mut Vec::new()).await?)
-            };
-            let error: rumormill::RegistryError = soon(trial).await.unwrap_err();
-            assert!(error.to_string().contains("authority of our certificate"), "{error}");
-        }
+        until(|| !earlier.endpoint().peers().iter().any(|peer| peer.is_connected)).await;
+        // A peer that has had a session resumes none.
+        let target = Target::new(node.addresses()[0].clone());
+        let trial = async {
+            let mut conn = earlier.operator().registry().dial(&target).await?;
+            Ok(rumormill::Reader::recv(&mut conn.reader, &mut Vec::new()).await?)
+        };
+        let error: rumormill::RegistryError = soon(trial).await.unwrap_err();
+        assert!(error.to_string().contains("authority of our certificate"), "{error}");
     }
 }
 

@@ -6,6 +6,7 @@ use rumormill_host::{
     json::{JoinAttempt, NodeInfo, Process, Refusal, RoundTrips, Source, Status, Uplink},
     node::metrics_reference,
 };
+use rumormill_identity::Timestamp;
 
 use super::{
     AdminArgs,
@@ -76,7 +77,11 @@ impl Page {
             "looking",
             status.looking.iter().map(|why| format!("for its cluster: {why}")),
         );
-        let ends = |time: &String| format!("valid until {time}");
+        // Times of this form are ordered as their strings are.
+        let now = Timestamp::now().to_string();
+        let ends = |time: &String| {
+            format!("{} {time}", if *time < now { "expired at" } else { "valid until" })
+        };
         self.push_all("ticket", status.ticket_expires.iter().map(ends));
         self.push_all("cert", status.certificate_expires.iter().map(ends));
         self.push_admission(status);

@@ -201,11 +201,13 @@ fn check(args: CheckArgs) -> Result<ExitCode> {
         Ok(loaded) => loaded,
         Err(error) => return Ok(report(&error, &sources)),
     };
-    // Whether a cap matters depends on the traffic. Other warnings are of settings that cannot work.
-    let is_capped =
-        |problem: &config::Problem| matches!(problem.fault, config::Fault::Capped { .. });
-    let (capped, problems): (Vec<_>, Vec<_>) = new.warnings().iter().cloned().partition(is_capped);
-    for problem in capped {
+    // Whether a cap matters depends on the traffic, and whether a certificate is refused depends on the peers. Other
+    // warnings are of settings that cannot work.
+    let may_work = |problem: &config::Problem| {
+        matches!(problem.fault, config::Fault::Capped { .. }) || &*problem.key == "tls.cert"
+    };
+    let (warnings, problems): (Vec<_>, Vec<_>) = new.warnings().iter().cloned().partition(may_work);
+    for problem in warnings {
         output::note(format_args!("warning: {problem}"));
     }
     if !problems.is_empty() {

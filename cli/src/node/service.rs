@@ -31,6 +31,12 @@ new cluster with `rumormill init NAME`, or join one with the line of `rumormill 
         Ok(loaded)
     }
 
+    fn load_access(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
+        let mut values = config::ProgramValues::default();
+        values.ignores_certificates = true;
+        Self::load(sources, &values, registry)
+    }
+
     fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
         self.refresh_credentials(edited)
     }

@@ -34,6 +34,8 @@ pub(crate) trait LoadedConfig: Sized + Send + Sync + 'static {
     const NO_FILE: &str;
 
     fn load(sources: &Sources, registry: &Registry) -> LoadResult<Self>;
+    /// Loads an edit for its admission and its access lists alone, even if a certificate has expired.
+    fn load_access(sources: &Sources, registry: &Registry) -> LoadResult<Self>;
     /// Reads its credentials again, with the admission and the access lists of a refused edit.
     fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self>;
     fn settings(&self) -> Vec<Setting>;
@@ -137,7 +139,13 @@ impl<K: LoadedConfig> ConfigLoader<K> {
         in_force: Arc<K>,
         edited: Option<K>,
     ) -> Option<Refreshed<K>> {
-        self.reader.read(move || in_force.refresh_credentials(edited.as_ref())).await.ok()
+        let sources = self.sources.clone();
+        let refresh = move || {
+            let edited =
+                edited.or_else(|| K::load_access(&sources, &Registry::linked().ok()?).ok());
+            in_force.refresh_credentials(edited.as_ref())
+        };
+        self.reader.read(refresh).await.ok()
     }
 
     /// Loads what a reload would apply.

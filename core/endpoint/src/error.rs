@@ -184,6 +184,13 @@ impl Error {
         matches!(self, Self::Refused { refusal, .. } if matches!(refusal.why, RefusalReason::Denied(_)))
     }
 
+    /// Whether one side has refused the certificate of the other, in the handshake of the transport.
+    #[must_use]
+    pub fn is_of_certificate(&self) -> bool {
+        let error = self.of_transport();
+        matches!(error, Some(TransportError::Refused { .. } | TransportError::Unproven { .. }))
+    }
+
     /// Whether this is an [`Error::NoPeer`] with that reason.
     #[must_use]
     pub fn is(&self, expected: NoPeer) -> bool {

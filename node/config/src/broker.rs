@@ -192,6 +192,14 @@ impl Sources {
         Loaded::read(self.entries::<Draft>(), registry)
     }
 
+    /// Does the same, but unusable certificates are no error. The result serves only `Loaded::refresh_credentials`.
+    #[doc(hidden)]
+    pub fn load_broker_access(&self, registry: &Registry) -> Result<Loaded, Error> {
+        let mut entries = self.entries::<Draft>();
+        entries.diagnostics.ignores_certificates = true;
+        Loaded::read(entries, registry)
+    }
+
     /// Whether the file is that of a broker: it has `[server]` or `[performance]`, or it has topics
     /// and no section that only a node has. Returns false if the file cannot be read.
     pub fn is_of_broker(&self) -> bool {

@@ -14,7 +14,13 @@ use rumormill_transport_api::{Credentials, Error, with_causes};
 
 #[cfg(feature = "broker")]
 use super::hosted::BrokerKeys;
-use super::{checks::Checks, files::FileLoader, kind::ConfigKind};
+#[cfg(feature = "identity")]
+use super::{
+    MutualTls,
+    origin::whole_path,
+    problem::{Fault, Severity},
+};
+use super::{Settings, Tls, checks::Checks, files::FileLoader, kind::ConfigKind};
 use crate::live_certificates::LiveCertificates;
 
 /// The keys that name the files of the authorities, the certificate and its key.
@@ -110,6 +116,19 @@ impl FileLoader<'_> {
         self.push(&location, key, path.as_deref()?, problem);
         None
     }
+
+    /// Also checks the node's certificate as its peers will. That only warns, since they may have other settings.
+    pub(super) fn check_mutual_tls(&mut self, settings: &Settings, node: &SecretKey) -> Option<()> {
+        let Settings { tls, listen, .. } = settings;
+        let own = self.certificates(Tls::KEYS, &tls.certificates(), node)?.credentials();
+        let problem =
+            MutualTls::refusal(&own.chain, &own.authorities, &tls.names, !listen.is_empty())?;
+        let location = self.location("tls.cert", None);
+        let value = format!("\"{}\"", whole_path(tls.cert.as_ref()?)).into();
+        let fault = Fault::File { problem: problem.into() };
+        self.diagnostics.report(Severity::Warning, &location, "tls.cert", Some(value), fault);
+        Some(())
+    }
 }
 
 #[cfg(not(feature = "identity"))]
@@ -126,6 +145,10 @@ impl FileLoader<'_> {
         let problem = "needs TLS: build the program with the cargo feature `tls` or `quic`";
         self.push(&location, cert_key, &files.cert, problem.into());
         None
+    }
+
+    pub(super) fn check_mutual_tls(&mut self, settings: &Settings, node: &SecretKey) {
+        self.certificates(Tls::KEYS, &settings.tls.certificates(), node);
     }
 }
 

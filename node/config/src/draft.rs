@@ -10,7 +10,7 @@ use rumormill_transport_api::Options;
 #[cfg(not(feature = "broker"))]
 use super::topic::HostedDraft;
 use super::{
-    Admin, Identity, Preset, Settings, Tls,
+    Admin, Identity, Preset, Settings,
     checks::Checks,
     files::{FileLoader, Files},
     issuing::Issuing,
@@ -133,7 +133,7 @@ impl ConfigKind for Draft {
         let mut settings = self.finish();
         let files = loader.node_files(&mut settings, identity);
         // Only a check: the start reads the files again, and then follows them.
-        loader.certificates(Tls::KEYS, &settings.tls.certificates(), &files.0.key);
+        loader.check_mutual_tls(&settings, &files.0.key);
         (settings, files)
     }
 

@@ -56,6 +56,7 @@ impl Loaded {
     ) -> Result<Self, Error> {
         let read = |values: &ProgramValues| {
             let mut entries = sources.entries::<Draft>();
+            entries.diagnostics.ignores_certificates = values.ignores_certificates;
             entries.list.extend(values.entries());
             entries.add_state_dir(sources.file.as_deref());
             entries.choose_secret();

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use rumormill_transport_api::{hide_password, hide_passwords};
+use rumormill_transport_api::{hide_login, hide_password, hide_passwords};
 
 use super::{
     Origin,
@@ -156,6 +156,8 @@ pub(super) struct Diagnostics {
     more: usize,
     /// What does not work as configured, although the rest does.
     warnings: Vec<((Layer, usize), Problem)>,
+    /// Set if only the keys of access are used, which no certificate may hold up.
+    pub(super) ignores_certificates: bool,
 }
 
 /// Whether the process can start with a problem.
@@ -174,11 +176,14 @@ impl Diagnostics {
         value: Option<Box<str>>,
         fault: Fault,
     ) {
+        let problem = Problem { origin: location.origin.clone(), key: key.into(), value, fault };
+        if self.ignores_certificates && may_be_of_certificate(&problem) {
+            return;
+        }
         if self.found.len() >= MAX_PROBLEMS {
             self.more += 1;
             return;
         }
-        let problem = Problem { origin: location.origin.clone(), key: key.into(), value, fault };
         let problem = without_secrets(problem);
         self.found.push((location.order, problem));
     }
@@ -235,6 +240,12 @@ impl Diagnostics {
     }
 }
 
+/// A transport checks the certificates in the options of its addresses.
+fn may_be_of_certificate(Problem { key, fault, .. }: &Problem) -> bool {
+    let is_of_files = matches!(key.rsplit('.').next(), Some("ca" | "cert" | "key"));
+    matches!(fault, Fault::Transport { .. }) || (is_of_files && matches!(fault, Fault::File { .. }))
+}
+
 fn suggestion(nearest: Option<&str>) -> String {
     match nearest {
         Some(nearest) => format!("; did you mean {nearest}?"),
@@ -250,12 +261,11 @@ fn without_secrets(mut problem: Problem) -> Problem {
     let is_token = |value: &str| {
         problem.key.ends_with("token") && !super::Token::is_path(value.trim_matches('"').as_ref())
     };
-    // A proxy may be written without the scheme and the port by which a password is found.
-    let is_login = |value: &str| problem.key.ends_with(".proxy") && value.contains('@');
+    // A refused value may be an address that lacks its scheme.
+    let hide = if matches!(problem.fault, Fault::File { .. }) { hide_password } else { hide_login };
     if let Some(value) = &mut problem.value {
-        let is_hidden =
-            &*problem.key == SECRETS || has_secret(value) || is_token(value) || is_login(value);
-        *value = if is_hidden { "(hidden)".into() } else { hide_password(value).into() };
+        let is_hidden = &*problem.key == SECRETS || has_secret(value) || is_token(value);
+        *value = if is_hidden { "(hidden)".into() } else { hide(value).into() };
     }
     if let Fault::Contradiction { problem }
     | Fault::File { problem }

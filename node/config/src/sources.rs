@@ -231,6 +231,8 @@ pub struct ProgramValues {
     pub identity: Option<Identity>,
     /// The changes of the typed settings, which run last.
     pub edits: Vec<Arc<Edit>>,
+    /// Whether unusable certificates are no error. The result then serves only `Loaded::refresh_credentials`.
+    pub ignores_certificates: bool,
 }
 
 type Edit = dyn Fn(&mut Settings) + Send + Sync;

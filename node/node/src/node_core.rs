@@ -19,7 +19,7 @@ use bytes::Bytes;
 use rumormill_config::Settings;
 use rumormill_endpoint::Endpoint;
 use rumormill_gossip::{Gossip, JoinError, ProfileError};
-use rumormill_identity::{ExpiryMonitor, Validity};
+use rumormill_identity::ExpiryMonitor;
 use rumormill_primitives::{sync::Mutex, task::Boxed};
 use rumormill_protocol::Protocols;
 use rumormill_registry::Registry;
@@ -123,9 +123,9 @@ impl NodeCore {
         read(&self.settings.lock())
     }
 
-    /// Checks the certificates of the node and its broker, and returns the dates of the one that ends first.
-    pub fn check_certificates(&self) -> Option<Validity> {
-        self.expiry.check()
+    /// The certificates of the node and its broker.
+    pub fn certificates(&self) -> &ExpiryMonitor {
+        &self.expiry
     }
 
     /// Joins at `addr`, and does so again whenever the member there is gone.

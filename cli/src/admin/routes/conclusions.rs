@@ -49,7 +49,11 @@ pub(super) fn faults(survey: &Survey) -> Vec<Fault> {
         let verb = if members.len() == 1 { "has" } else { "have" };
         let remedy =
             "`rumormill ping NAME` tests a failed member, and `rumormill forget` removes one";
-        let text = format!("{} {verb} failed; {remedy}", names(&survey.failed));
+        let reasons = members.iter().flat_map(|it| &it.failures);
+        let mut reasons = reasons.map(|it| Detail::Reason(it.reason.clone()));
+        let cause = reasons.find(Detail::is_of_certificate).map(|it| format!(" ({it})"));
+        let cause = cause.unwrap_or_default();
+        let text = format!("{} {verb} failed{cause}; {remedy}", names(&survey.failed));
         faults.push(of_members(Kind::Failed, &members, text));
     }
     faults
@@ -175,8 +179,17 @@ fn of_pairs(survey: &Survey, evidence: &Evidence<'_>) -> Vec<Fault> {
     let mut by_target = BTreeMap::<_, (Vec<&str>, &Detail)>::new();
     for (((from, to), kind), transports) in &evidence.faults {
         let has = |kind| evidence.faults.contains_key(&((*from, *to), kind));
-        // These say more.
-        if *kind == Kind::NoConnection && (has(Kind::Relayed) || has(Kind::Unreachable)) {
+        let dials = evidence.faults.get(&((*from, *to), Kind::NoConnection));
+        let is_of_certificate = dials.is_some_and(|it| detail_of(it).is_of_certificate());
+        // That no transport works says more than why one fails, unless that is a certificate.
+        let is_redundant = match kind {
+            Kind::NoConnection => {
+                !is_of_certificate && (has(Kind::Relayed) || has(Kind::Unreachable))
+            }
+            Kind::Relayed | Kind::Unreachable => is_of_certificate,
+            _ => false,
+        };
+        if is_redundant {
             continue;
         }
         // A probe and its echo test both directions, so one of them is enough.

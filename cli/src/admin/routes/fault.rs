@@ -52,6 +52,11 @@ impl Detail {
         percent.map_or_else(|_| Self::Reason(text.into()), |percent| Self::Loss(percent / 100.0))
     }
 
+    /// Whether a dial has failed because of a certificate. Members report reasons only as text.
+    pub(super) fn is_of_certificate(&self) -> bool {
+        matches!(self, Self::Reason(reason) if reason.contains("certificate"))
+    }
+
     /// Returns the higher of two losses, or of two reasons the one that says more.
     pub(super) fn higher<'a>(&'a self, other: &'a Self) -> &'a Self {
         let is_higher = match (self, other) {
@@ -92,6 +97,7 @@ impl Fault {
             transports => format!(" over {}", transports.join(" or ")),
         };
         let remedy = match &self.to[..] {
+            _ if detail.is_of_certificate() => Some("check the certificates of both".into()),
             [only] => survey.member(only).and_then(|member| remedy(member, sources)),
             _ => None,
         };

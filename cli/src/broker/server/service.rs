@@ -22,6 +22,10 @@ try `rumormill broker --topic events`";
         sources.load_broker(registry)
     }
 
+    fn load_access(sources: &Sources, registry: &Registry) -> LoadResult<Self> {
+        sources.load_broker_access(registry)
+    }
+
     fn refresh_credentials(&self, edited: Option<&Self>) -> Refreshed<Self> {
         self.refresh_credentials(edited)
     }

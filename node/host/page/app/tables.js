@@ -237,6 +237,7 @@ const DROPS = new Map([
   ["messages_dropped", { what: "not sent" }],
   ["messages_overflowed", { what: "received", why: "the inbox was full" }],
   ["rejected", { what: "packets from peers" }],
+  ["certificates_refused", { what: "certificates of peers" }],
   ["rumors_lost", { what: "rumors", why: "gaps" }],
   ["cluster_topic_missed", { what: "messages in topics of the cluster" }],
   ["protocol_refused", { what: "calls from peers" }],

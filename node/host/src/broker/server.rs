@@ -129,8 +129,7 @@ impl BrokerServer {
 
     /// Returns all metrics in the text format of Prometheus, version 0.0.4.
     pub fn prometheus(&self) -> String {
-        let admission =
-            AdmissionMetrics::default().with_certificate(self.0.hosted.expiry().check());
+        let admission = AdmissionMetrics::default().with_certificates(self.0.hosted.expiry());
         build_page() + &admission.page() + &broker_page(self.broker())
     }
 

@@ -2,7 +2,7 @@
 
 use rumormill_endpoint::{ClassSnapshot, Endpoint, Snapshot, TransportSnapshot, pool};
 use rumormill_gossip::{Counters, Gossip, MemberInfo, MemberStatus};
-use rumormill_identity::{Timestamp, Validity};
+use rumormill_identity::{ExpiryMonitor, Timestamp, Validity};
 use rumormill_protocol::{CallStats, ProtocolStats};
 use rumormill_transport_api::NodeId;
 
@@ -34,6 +34,7 @@ pub(crate) struct AdmissionMetrics {
     pub(crate) ticket_lifetime: Option<u64>,
     pub(crate) certificate_expires: Option<Timestamp>,
     pub(crate) certificate_lifetime: Option<u64>,
+    pub(crate) certificates_refused: u64,
     pub(crate) revoked: Option<usize>,
 }
 
@@ -229,6 +230,8 @@ pub(crate) const ADMISSION: &[Family<AdmissionMetrics>] = families! { |admission
     Gauge "rumormill_certificate_expiry_timestamp_seconds" => admission.certificate_expires.map(|end| end.0);
     /// The time from the start of that certificate to its end.
     Gauge "rumormill_certificate_lifetime_seconds" => admission.certificate_lifetime;
+    /// Certificates of peers that a listener has refused, or for which a connection was closed.
+    Counter "rumormill_certificates_refused_total" => admission.certificates_refused;
     /// Revocations that the node knows. All members have the same number within seconds.
     Gauge "rumormill_revoked_tickets" => admission.revoked;
 };
@@ -252,8 +255,10 @@ impl Metrics {
 }
 
 impl AdmissionMetrics {
-    pub(crate) fn with_certificate(self, dates: Option<Validity>) -> Self {
+    pub(crate) fn with_certificates(self, monitor: &ExpiryMonitor) -> Self {
+        let dates = monitor.check();
         Self {
+            certificates_refused: monitor.refusals(),
             certificate_expires: dates.map(|dates| dates.end),
             certificate_lifetime: dates.map(Validity::lifetime),
             ..self

@@ -50,7 +50,7 @@ pub(super) fn node_page(node: &Node) -> String {
         revoked: Some(node.core().admitter().revoked_count()),
         ..AdmissionMetrics::default()
     };
-    let admission = admission.with_certificate(node.core().check_certificates());
+    let admission = admission.with_certificates(node.core().certificates());
     #[cfg(feature = "typed")]
     let shards = page(super::shards::SHARDS, &node.shard_stats())
         + &page(super::shards::SINGLETONS, &node.singleton_stats());

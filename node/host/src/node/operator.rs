@@ -237,7 +237,7 @@ impl Operator<'_> {
     /// When the next certificate of this node or its broker ends; `None` if none was read from a file. One
     /// whose renewal is overdue takes precedence.
     pub fn certificate_expires(self) -> Option<Timestamp> {
-        self.core().check_certificates().map(|dates| dates.end)
+        self.core().certificates().check().map(|dates| dates.end)
     }
 
     /// Returns the result of the latest change of the broker's certificate files, once.

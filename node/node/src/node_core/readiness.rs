@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use rumormill_config::MutualTls;
 use rumormill_gossip::Exclusion;
 use rumormill_state::Readiness;
 
@@ -34,6 +35,8 @@ pub enum NotReady {
     TicketInvalid,
     /// Its service reports its health through the admin API, and no report says that it is healthy now.
     Unhealthy,
+    /// It requires mutual TLS, and its certificate has expired.
+    CertificateExpired,
 }
 
 impl NodeCore {
@@ -55,6 +58,7 @@ impl NodeCore {
         Some(match self.state.local().readiness() {
             _ if exclusion == Some(Exclusion::Removed) => NotReady::Removed,
             _ if self.admitter.own_denial().is_some() => NotReady::TicketInvalid,
+            _ if self.has_expired_certificate() => NotReady::CertificateExpired,
             _ if exclusion.is_some() || self.join_status.is_cut_off() => NotReady::Refused,
             _ if !has_joined && self.join_status.was_refused() => NotReady::Refused,
             _ if !has_joined => NotReady::Joining,
@@ -67,6 +71,13 @@ impl NodeCore {
         })
     }
 
+    fn has_expired_certificate(&self) -> bool {
+        // All transports have the same certificate.
+        let context = || self.registry.context(self.registry.schemes().next()?).ok();
+        self.read_settings(|settings| settings.tls.required)
+            && context().is_some_and(|it| it.extensions.get().is_some_and(MutualTls::has_expired))
+    }
+
     /// Whether the node has found out that it half works.
     pub fn is_degraded(&self) -> bool {
         self.gossip.degraded_members().contains(&self.endpoint.node())
@@ -76,6 +87,7 @@ impl NodeCore {
 impl fmt::Display for NotReady {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::CertificateExpired => "its certificate has expired; renew tls.cert",
             Self::Degraded => {
                 "it is degraded: it loses most of its traffic, or stalls again and again"
             }

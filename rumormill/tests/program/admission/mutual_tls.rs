@@ -1,6 +1,6 @@
 //! The commands of docs/operate/mutual-tls.md.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use rumormill_testkit::Authority;
 
@@ -26,7 +26,8 @@ fn an_invited_node_needs_a_certificate_and_keeps_it() {
         let join = format!("node --join {} --name second {listen}", first.run("invite"));
 
         let refused = second.output(&join);
-        assert!(refused.code != Some(0) && refused.stderr.contains("certificate"), "{refused:?}");
+        assert!(refused.code != Some(0) && refused.stderr.contains("tls.cert"), "{refused:?}");
+        assert!(!refused.stderr.contains("--ca") && !refused.stderr.contains("try again"));
         node.wait_for_stderr(|line| line.contains("refused") && line.contains("certificate"));
         second.start(&format!("{join} {FILES}")).kill();
         let _restarted = second.start("node");
@@ -75,4 +76,42 @@ fn the_check_of_a_configuration_reads_the_certificate() {
     fs::write(machine.path("cert.pem"), &authority.certificate().pem).expect("a file");
     let output = check(&config);
     assert!(output.stderr.contains("tls.cert") && output.stderr.contains("of another key"));
+}
+
+#[test]
+fn an_expired_certificate_is_named_and_blocks_no_removal() {
+    let machine = Machine::new();
+    let authority = Authority::generate();
+    let peer = Machine::new();
+    authority.write(machine.0.path(), "a.orders.example");
+    authority.write(peer.0.path(), "b.orders.example");
+    let ids = [&machine, &peer].map(|it| it.run("keygen node.key"));
+    let configure = |machine: &Machine, nodes: &[String]| {
+        let config = format!(
+            "listen = ['tls://127.0.0.1:0', 'tcp://127.0.0.1:0']\nadmission.nodes = {nodes:?}\n\
+             node = {{ cluster = 'c', preset = 'local', identity = 'node.key' }}\n\
+             tls = {{ ca = 'ca.pem', cert = 'cert.pem', key = 'key.pem', names = ['*'] }}\n"
+        );
+        fs::write(machine.path("c.toml"), config).expect("a file");
+    };
+    configure(&machine, &ids);
+    configure(&peer, &ids);
+    let other = peer.command("node --config c.toml").start();
+    let addr = other.address();
+    authority.issue_lasting("a.orders.example", Duration::from_secs(15)).write(machine.0.path());
+    let node = machine.start(&format!("node --config c.toml --join {addr}"));
+    assert!(machine.run("status").contains("valid until"));
+
+    machine.wait_until("status", |status| status.contains("expired at"));
+    other.wait_for_stderr(|line| line.contains("closed a connection") && line.contains("expired"));
+    for machine in [&machine, &peer] {
+        let ping = machine.output("ping --all");
+        let text = ping.stdout.concat() + &ping.stderr;
+        assert!(text.contains("expired") && !text.contains("firewall"), "{text}");
+    }
+    assert!(machine.run("members").contains(&ids[1][..13]));
+    configure(&machine, &ids[..1]);
+    node.wait_for_stderr(|line| line.contains("in force now") && line.contains("admission.nodes"));
+    let is_alive = |line: &str| line.starts_with("alive") && line.contains(&ids[1][..13]);
+    machine.wait_until("members", |table| !table.lines().any(is_alive));
 }

@@ -130,13 +130,17 @@ impl<'a> Client<'a> {
     /// Returns the node at the first address that accepts the invitation.
     async fn connect(&self, endpoint: &Endpoint) -> Result<NodeId, Failure> {
         let mut reasons = Vec::new();
-        let mut is_final = self.addresses.is_empty();
+        let mut remedy = self.addresses.is_empty().then_some(INVITE_AGAIN);
         for addr in &self.addresses {
             let error = match endpoint.connect_once(addr).await {
                 Ok(inviter) => return Ok(inviter),
                 Err(error) => error,
             };
-            is_final |= error.is_not_admitted();
+            if error.is_not_admitted() {
+                remedy = Some(INVITE_AGAIN);
+            } else if error.is_of_certificate() {
+                remedy.get_or_insert(SET_CERTIFICATES);
+            }
             reasons.push(match error {
                 endpoint::Error::Refused { refusal, .. } if refusal.why.is_date() => {
                     format!("the invitation has expired there; {}", refusal.clocks())
@@ -150,9 +154,9 @@ impl<'a> Client<'a> {
         if self.addresses.is_empty() {
             reasons.push("this program can dial none of its addresses".into());
         }
-        reasons.push(if is_final { INVITE_AGAIN } else { TRY_AGAIN }.into());
+        reasons.push(remedy.unwrap_or(TRY_AGAIN).into());
         let error = SetupError::Unreachable { reasons: reasons.join("; ").into() };
-        Err(if is_final { Failure::Final(error) } else { Failure::Temporary(error) })
+        Err(if remedy.is_some() { Failure::Final(error) } else { Failure::Temporary(error) })
     }
 
     async fn request(
@@ -191,6 +195,8 @@ fn failed(error: &dyn std::error::Error) -> SetupError {
 }
 
 const INVITE_AGAIN: &str = "run `rumormill invite` again";
+const SET_CERTIFICATES: &str =
+    "if the cluster has mutual TLS, check the settings tls.ca, tls.cert, tls.key and tls.names";
 const TRY_AGAIN: &str = "check with `rumormill status` there that it runs, and try again";
 const RETRY: Retry = Retry {
     attempts: 8,
