@@ -1,15 +1,13 @@
 //! The tasks of a client: the read loop, the write loop, and the one that reconnects.
 
 use std::{
-    convert::Infallible,
-    future::pending,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
 use rumormill_primitives::task::boxed;
-use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Renewal, Writer};
+use rumormill_transport_api::{AnyReader, AnyWriter, Batch, Reader, Writer};
 use tokio::{
     task::{JoinSet, yield_now},
     time::{Instant, sleep_until, timeout, timeout_at},
@@ -37,40 +35,14 @@ pub(super) async fn keep_connected(inner: Arc<ClientInner>, first: Established) 
     let mut established = first;
     loop {
         let since = Instant::now();
-        let renewal = established.renewal.clone();
-        let mut successor = None;
-        let why = tokio::select! {
-            biased;
-            never = renew(&inner, renewal, &mut successor) => match never {},
-            why = run_conn(&inner, established) => why,
-        };
+        let why = run_conn(&inner, established).await;
         inner.lost(why);
         attempt = if since.elapsed() < MIN_CONN_LIFETIME { attempt + 1 } else { 1 };
-        let next = match successor.filter(|_| !inner.outbox().is_done()) {
-            None => reconnect(&inner, &mut attempt).await,
-            successor => successor,
-        };
-        let Some(next) = next else { return };
+        let Some(next) = reconnect(&inner, &mut attempt).await else { return };
         conn += 1;
         established = next;
         inner.opened(&established, conn);
     }
-}
-
-/// Opens the next conn when the transport requests a renewal, and then has the current one closed in order.
-async fn renew(
-    inner: &ClientInner,
-    renewal: Option<Renewal>,
-    successor: &mut Option<Established>,
-) -> Infallible {
-    if let Some(renewal) = renewal {
-        renewal.due().await;
-        *successor = reconnect(inner, &mut 0).await;
-        tracing::debug!("the client replaces its conn, whose certificates are outdated");
-        inner.outbox().retire_conn(Instant::now());
-        inner.wake.notify_one();
-    }
-    pending().await
 }
 
 /// Connects to the next broker that answers. Returns `None` if the client is closed and has nothing

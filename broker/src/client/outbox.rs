@@ -91,8 +91,6 @@ struct ConnState {
     expire_due: Instant,
     /// The last Ping of a client that is being closed. It is sent after everything else.
     final_ping: FinalPing,
-    /// Set once another conn waits to replace this one, which is closed by then.
-    retired_by: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -375,8 +373,7 @@ impl Outbox {
     pub(super) fn take_idle_if_pending(&mut self) -> bool {
         let has_pending =
             !self.listed.is_empty() || !self.control.is_empty() || !self.waiting.is_empty();
-        let is_retired = self.conn.is_some_and(|conn| conn.retired_by.is_some());
-        (has_pending || is_retired || self.state != State::Open) && self.take_idle()
+        (has_pending || self.state != State::Open) && self.take_idle()
     }
 
     /// Returns whether the write loop has to be woken. True only once.
@@ -463,7 +460,6 @@ impl Outbox {
             last_ping: (FINAL_PING_TOKEN, now),
             expire_due: now + self.limits.acknowledge / 4,
             final_ping: FinalPing::None,
-            retired_by: None,
         });
         self.control = control;
         self.named_bytes.fill(0);
@@ -474,13 +470,6 @@ impl Outbox {
             queue.opened(limits);
             queue.is_listed = !queue.is_empty();
             self.listed.extend(queue.is_listed.then_some(index));
-        }
-    }
-
-    /// Keeps further messages for the next conn, and has this one closed once the broker has accepted the earlier ones.
-    pub(super) fn retire_conn(&mut self, now: Instant) {
-        if let Some(conn) = &mut self.conn {
-            conn.retired_by = Some(now + RETIRE_TIMEOUT);
         }
     }
 
@@ -542,7 +531,5 @@ const NAMED_BUCKETS: usize = 64;
 const MAX_ACK_DELAY: Duration = Duration::from_millis(20);
 /// How often a client that closes asks whether a full topic has accepted its messages.
 const FINAL_PING_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a conn that is being replaced waits for a full topic. All other topics wait, too.
-const RETIRE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The token of the final Ping. The other Pings count from 1.
 const FINAL_PING_TOKEN: u64 = 0;

@@ -225,11 +225,7 @@ impl TopicQueue {
     /// Returns whether no message waits, and no receipt is missing.
     pub(super) fn is_settled(&self) -> bool {
         let is_holding = self.named.as_ref().is_some_and(NamedWindows::is_holding);
-        self.is_empty() && !is_holding && !self.awaits_receipt()
-    }
-
-    pub(super) fn awaits_receipt(&self) -> bool {
-        self.sent.iter().any(|sent| sent.receipt.is_some())
+        self.is_empty() && !is_holding && self.sent.iter().all(|sent| sent.receipt.is_none())
     }
 
     /// Returns the length of the next frame in bytes, if there is credit for it.

@@ -132,7 +132,8 @@ async fn one_bad_job_crashes_a_worker_about_once_an_hour() {
 async fn a_job_that_is_nacked_after_its_crashes_is_cheap_again() {
     let shop = Shop::with_costly(20, Symptom::Crash).await;
     shop.faults.lock().bad_jobs = Some(Symptom::Nack);
-    pass(80 * SECOND).await;
+    // Some jobs have been tried twice, and their own delays have doubled each time.
+    pass(4 * 80 * SECOND).await;
     shop.faults.lock().bad_jobs = None;
     pass((50 + 5) * SECOND).await;
     assert_eq!(shop.stats().confirmed, 20);

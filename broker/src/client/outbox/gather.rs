@@ -31,9 +31,7 @@ impl Outbox {
         }
         self.ping_and_expire(now, &mut conn, batch, out);
         self.admit_waiting();
-        if conn.retired_by.is_none() {
-            self.gather_messages(now, conn.limits, batch, out);
-        }
+        self.gather_messages(now, conn.limits, batch, out);
         // Otherwise new messages of other topics could always take the room first.
         self.admit_waiting();
         self.gather_acks(now, batch);
@@ -123,15 +121,7 @@ impl Outbox {
         batch: &mut Batch,
     ) -> WriteAction {
         let mut due = conn.ping_due.min(conn.expire_due);
-        let is_ending = match conn.retired_by {
-            Some(deadline) if deadline <= now => return WriteAction::Close,
-            Some(deadline) => {
-                due = due.min(deadline);
-                !self.queues.iter().any(TopicQueue::awaits_receipt)
-            }
-            None => self.state == State::Closing && self.queues.iter().all(TopicQueue::is_settled),
-        };
-        if is_ending {
+        if self.state == State::Closing && self.queues.iter().all(TopicQueue::is_settled) {
             match conn.final_ping {
                 FinalPing::Repeat(at) if now < at => due = due.min(at),
                 FinalPing::None | FinalPing::Repeat(_) => {
