@@ -13,6 +13,7 @@ mod report;
 mod builders;
 mod publish_batch;
 mod publisher;
+mod renewal;
 mod replies;
 mod requester;
 mod subscription;

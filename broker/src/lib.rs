@@ -53,6 +53,7 @@ mod report;
 mod stats;
 mod topic_name;
 
+mod handover;
 mod memory;
 mod server;
 mod topic;

@@ -25,6 +25,7 @@ mod identity;
 mod inner;
 mod limit_log;
 mod members;
+mod movable;
 mod outbox;
 mod pattern_index;
 mod pattern_subscription;

@@ -13,6 +13,7 @@ mod broker_frame;
 mod client_frame;
 mod cursor;
 mod features;
+mod handover;
 mod matched;
 mod pull;
 mod reason;
@@ -20,6 +21,7 @@ mod reason;
 #[cfg(feature = "nats")]
 pub(crate) use self::block::Original;
 pub(crate) use self::block::{Annotation, encoded_len, fitting, lengths, message_at};
+pub(crate) use self::handover::{Continue, MOVED, Succession};
 pub use self::{
     block::{Block, BlockBuilder},
     broker_frame::{BrokerFrame, Deliver, Subscribed, Welcome},

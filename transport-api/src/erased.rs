@@ -57,6 +57,20 @@ impl AnyTransport {
     }
 }
 
+impl AnyReader {
+    /// Erases the type of `reader`.
+    pub fn new(reader: impl Reader) -> Self {
+        Self(Box::new(reader))
+    }
+}
+
+impl AnyWriter {
+    /// Erases the type of `writer`.
+    pub fn new(writer: impl Writer) -> Self {
+        Self(Box::new(writer))
+    }
+}
+
 #[deny(
     clippy::missing_trait_methods,
     reason = "a default would hide the method of the erased type"
@@ -343,5 +357,5 @@ impl<W: Writer> ErasedWriter for W {
 
 fn erase(conn: Conn<impl Reader, impl Writer>) -> AnyConn {
     let Conn { info, reader, writer } = conn;
-    Conn { info, reader: AnyReader(Box::new(reader)), writer: AnyWriter(Box::new(writer)) }
+    Conn { info, reader: AnyReader::new(reader), writer: AnyWriter::new(writer) }
 }

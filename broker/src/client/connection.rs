@@ -21,6 +21,7 @@ use super::{
     inner::{ClientInner, FIRST_CONN},
     outbox::WriteAction,
     publish_ack::{Outcomes, Receipt, complete_all},
+    renewal::keep_renewed,
     report::ClientEvent,
 };
 use crate::{
@@ -68,13 +69,19 @@ async fn reconnect(inner: &ClientInner, attempt: &mut u32) -> Option<Established
 /// Runs the read and the write loop until the conn is lost or closed. Dropping the future ends
 /// both.
 async fn run_conn(inner: &Arc<ClientInner>, established: Established) -> DisconnectReason {
-    let Established { reader, writer, idle, .. } = established;
+    let Established { reader, writer, idle, renewer, .. } = established;
     let mut halves = JoinSet::new();
     let reading = read_loop(Arc::clone(inner), reader, idle);
     let writing = write_loop(Arc::clone(inner), writer);
     halves.spawn(boxed(async { (Half::Reader, reading.await) }));
     halves.spawn(boxed(async { (Half::Writer, writing.await) }));
-    let Some(Ok((half, why))) = halves.join_next().await else { return DisconnectReason::Panicked };
+    let mut renewing = Box::pin(keep_renewed(inner, renewer));
+    let ended = tokio::select! {
+        biased;
+        ended = halves.join_next() => ended,
+        never = &mut renewing => match never {},
+    };
+    let Some(Ok((half, why))) = ended else { return DisconnectReason::Panicked };
     if half == Half::Writer {
         // The broker's last frames still count, even if it reads no more. And closing with unread
         // input would destroy data in transit to the broker.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose};
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
@@ -13,11 +14,14 @@ use tokio::time::timeout;
 
 use super::{
     error::{ConnectAttemptError, ConnectError},
+    renewal::Renewer,
     topic_queue::PublishLimits,
 };
 use crate::{
-    ClientConfig, Side, proof_digest,
-    wire::{BrokerFrame, ClientFrame, Hello, NONCE, Welcome},
+    ClientConfig, Side,
+    handover::Handover,
+    proof_digest,
+    wire::{BrokerFrame, ClientFrame, Continue, Hello, MOVED, NONCE, Succession, Welcome},
 };
 
 /// A conn after the handshake.
@@ -30,7 +34,9 @@ pub(super) struct Established {
     pub(super) limits: PublishLimits,
     pub(super) idle: Duration,
     pub(super) allows_rejoin: bool,
+    /// Only for a conn that takes over from another one. The first one has a `renewer`.
     pub(super) renewal: Option<Renewal>,
+    pub(super) renewer: Option<Renewer>,
 }
 
 /// Connects to the first broker that answers. The addresses are tried in turn.
@@ -50,7 +56,7 @@ pub(super) async fn connect_any(
     for (index, (broker, addr)) in brokers.iter().cloned().enumerate() {
         let expect_broker = config.expect_broker.or(broker);
         let config = ClientConfig { expect_broker, ..config.clone() };
-        match connect(registry, &addr, &config, member).await {
+        match connect(registry, &addr, &config, member, None).await {
             Ok(_) if is_overtaken(&config, broker, &brokers[index + 1..]).await => {
                 tracing::debug!(%addr, "a broker has restarted, so the others are tried first");
             }
@@ -77,11 +83,12 @@ async fn is_overtaken(
 }
 
 /// Dials an address and performs the handshake. Cancel-safe: a conn that was opened is closed.
-async fn connect(
+pub(super) async fn connect(
     registry: &Arc<Registry>,
     addr: &Addr,
     config: &ClientConfig,
     member: Option<NodeId>,
+    continues: Option<Continue>,
 ) -> Result<Established, ConnectAttemptError> {
     let dial_timeout = config.timeouts.dial;
     let read = config.timeouts.read;
@@ -104,7 +111,8 @@ async fn connect(
     }
     let reader = conn.reader;
     let writer = conn.writer;
-    let handshake = Handshake { config, member, expected, info: conn.info, reader, writer };
+    let handshake =
+        Handshake { config, member, continues, expected, info: conn.info, reader, writer };
     let established = timeout(read, handshake.exchange(addr.clone())).await;
     established.map_err(timed_out("the broker's Welcome", read))?
 }
@@ -147,6 +155,7 @@ struct Handshake<'a> {
     config: &'a ClientConfig,
     /// The node that signs for the client.
     member: Option<NodeId>,
+    continues: Option<Continue>,
     expected: Expected,
     info: Info,
     reader: AnyReader,
@@ -160,7 +169,12 @@ impl Handshake<'_> {
         let is_proven = matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
         let node = key.map(|key| key.node()).or(self.member);
-        let hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();
+        let mut hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();
+        if self.continues.is_some() {
+            Succession::Later.request(&mut hello);
+        } else if self.info.renewal.is_some() {
+            Succession::First.request(&mut hello);
+        }
         let nonce = hello.nonce;
         let sent = self.send(&ClientFrame::Hello(hello)).await;
         let welcome = self.recv_welcome().await;
@@ -186,7 +200,21 @@ impl Handshake<'_> {
         let max_frame = (welcome.max_frame as usize).min(self.info.caps.max_message);
         let limits = PublishLimits { max_frame, window: welcome.publish_window.into() };
         let idle = Duration::from_millis(welcome.idle_ms.into()).max(MIN_IDLE_TIMEOUT);
+        let mut renewer = None;
+        if let Some(id) = self.continues {
+            self.send_continue(id).await?;
+        } else if let Some(id) = Continue::offered_in(&welcome)
+            && let Some(renewal) = self.info.renewal.take()
+        {
+            let handover;
+            (handover, self.reader, self.writer) = Handover::new(self.reader, self.writer);
+            let expect_broker = self.config.expect_broker;
+            let addr = addr.clone();
+            renewer =
+                Some(Renewer { renewal, id, handover, addr, expect_broker, member: self.member });
+        }
         Ok(Established {
+            renewer,
             addr,
             reader: self.reader,
             writer: self.writer,
@@ -202,8 +230,21 @@ impl Handshake<'_> {
         Ok(self.writer.send(&mut Batch::from_iter([frame.encode()])).await?)
     }
 
-    /// Reads the Welcome. The broker sends nothing else before the client's next frame.
+    async fn send_continue(&mut self, id: Continue) -> Result<(), ConnectAttemptError> {
+        self.writer.send(&mut Batch::from_iter([id.encode()])).await?;
+        let reply = self.recv_reply().await?;
+        if reply == MOVED { Ok(()) } else { Err(ConnectAttemptError::Unexpected) }
+    }
+
     async fn recv_welcome(&mut self) -> Result<Welcome, ConnectAttemptError> {
+        match BrokerFrame::decode(&self.recv_reply().await?)? {
+            BrokerFrame::Welcome(welcome) => Ok(welcome),
+            _ => Err(ConnectAttemptError::Unexpected),
+        }
+    }
+
+    /// Reads one frame that is no refusal. The broker sends nothing else before the client's next frame.
+    async fn recv_reply(&mut self) -> Result<Bytes, ConnectAttemptError> {
         let mut frames = Vec::new();
         let ended = self.reader.recv(&mut frames).await;
         let Some(frame) = frames.first() else {
@@ -211,12 +252,12 @@ impl Handshake<'_> {
                 .err()
                 .map_or(ConnectAttemptError::Unexpected, ConnectAttemptError::Carrier));
         };
-        match BrokerFrame::decode(frame)? {
-            BrokerFrame::Welcome(welcome) if frames.len() == 1 => Ok(welcome),
-            BrokerFrame::Refused { why, text, .. } => {
+        match BrokerFrame::decode(frame) {
+            Ok(BrokerFrame::Refused { why, text, .. }) => {
                 Err(ConnectAttemptError::Refused { why, text: excerpt(&text).into() })
             }
-            _ => Err(ConnectAttemptError::Unexpected),
+            Ok(_) if frames.len() > 1 => Err(ConnectAttemptError::Unexpected),
+            _ => Ok(frame.clone()),
         }
     }
 

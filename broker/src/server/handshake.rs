@@ -12,7 +12,10 @@ use rumormill_transport_api::{
 use super::{inner::BrokerInner, trust::Standing};
 use crate::{
     Limits, Side, proof_digest,
-    wire::{BrokerFrame, ClientFrame, Hello, InProgress, Malformed, RefusedWhy, Welcome},
+    wire::{
+        BrokerFrame, ClientFrame, Continue, Hello, InProgress, Malformed, RefusedWhy, Succession,
+        Welcome,
+    },
 };
 
 /// Why a handshake has failed.
@@ -37,6 +40,8 @@ pub(crate) struct Established {
     pub(crate) wants_pulls: bool,
     /// Frames that arrived together with the last frame of the handshake.
     pub(crate) early_frames: Vec<Bytes>,
+    /// Set if the client may move to another conn, or moves to this one.
+    pub(crate) succession: Option<(Succession, Continue)>,
 }
 
 /// Performs the handshake with a client. The caller sets a deadline.
@@ -66,7 +71,15 @@ pub(crate) async fn handshake(
         }
         identities.push(PeerIdentity::Node(node));
     }
+    let succession = match Succession::of(&hello) {
+        Some(Succession::Later) => {
+            let id = Continue::decode(&next(reader, &mut frames).await?);
+            Some((Succession::Later, id.ok_or(HandshakeError::Refused(RefusedWhy::Malformed, ""))?))
+        }
+        first => first.zip(Continue::offered_in(&welcome)),
+    };
     Ok(Established {
+        succession,
         identities,
         standing: standing(inner, info),
         idle: limits.idle,
@@ -105,6 +118,9 @@ fn welcome(inner: &BrokerInner, hello: &Hello, info: &Info, limits: &Limits) -> 
         if config.get().topics.values().all(|topic| topic.deliveries() >= MIN_REJOIN_DELIVERIES) {
             Welcome::allow_rejoin(&mut nonce);
         }
+    }
+    if Succession::of(hello).is_some() {
+        Continue::offer(&mut nonce);
     }
     let broker = inner.key.as_ref().map(|key| {
         let node = key.node();

@@ -29,6 +29,7 @@ use super::{
     current_config::CurrentConfig,
     identity::TrustedKeys,
     limit_log::LimitLog,
+    movable::MovableClients,
     pattern_subscription::PatternSubscriptions,
     shared_topic::{KeptTopics, SharedTopic, TopicState},
     stats::BrokerCounters,
@@ -55,6 +56,7 @@ pub(crate) struct BrokerInner {
     next_id: AtomicU64,
     addresses: Mutex<BTreeMap<u64, Addr>>,
     pub(crate) conns: ConnTable,
+    pub(crate) movable: MovableClients,
     pub(crate) trusted: watch::Sender<TrustedKeys>,
     pub(crate) memory: MemoryLimiter,
     /// The limit for the topics that clients create by naming them.
@@ -96,6 +98,7 @@ impl BrokerInner {
             next_id: AtomicU64::new(0),
             addresses: Mutex::default(),
             conns: ConnTable::default(),
+            movable: MovableClients::default(),
             trusted: watch::Sender::default(),
             memory,
             topic_memory,

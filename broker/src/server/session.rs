@@ -16,8 +16,9 @@ use super::{
     write_loop::WriteLoop,
 };
 use crate::{
-    CutReason,
-    wire::{BrokerFrame, RefusedWhy},
+    CutReason, Side,
+    handover::Handover,
+    wire::{BrokerFrame, MOVED, RefusedWhy, Succession},
 };
 
 /// Runs a conn to its end, and counts how it ended.
@@ -52,8 +53,26 @@ async fn run_conn(
         Ok(Err(HandshakeError::Disconnected)) => return CloseReason::Cut(CutReason::Broken),
         Err(_) => return CloseReason::Cut(CutReason::Handshake),
     };
-    let Established { identities, standing, idle, wants_headers, wants_pulls, early_frames } =
-        established;
+    let Established {
+        identities, standing, idle, wants_headers, wants_pulls, early_frames, ..
+    } = established;
+    let (_movable, mut reader, writer) = match established.succession {
+        None => (None, reader, writer),
+        Some((Succession::First, id)) => {
+            let (handover, reader, writer) = Handover::new(reader, writer);
+            (Some(inner.movable.add((id, identities.clone()), handover)), reader, writer)
+        }
+        Some((Succession::Later, id)) => {
+            let moving = Box::pin(take_over(inner.movable.get(&(id, identities)), reader, writer));
+            let has_moved = timeout(idle, moving).await == Ok(Some(()));
+            tracing::debug!(conn = %conn.label(), has_moved, "a client has asked to move to a conn");
+            return if has_moved {
+                CloseReason::Closed
+            } else {
+                CloseReason::Cut(CutReason::Handshake)
+            };
+        }
+    };
     let mut trust = Trust::new(inner, conn, identities, standing);
     if inner.conns.get(conn.id).is_none() {
         return CloseReason::Cut(CutReason::Handshake);
@@ -79,6 +98,21 @@ async fn run_conn(
         flush_and_close(guard, tasks, reader).await;
     }
     reason
+}
+
+/// Moves a client to this conn, or refuses the conn if there is no such client. The caller sets a deadline.
+async fn take_over(
+    client: Option<Handover>,
+    reader: AnyReader,
+    mut writer: AnyWriter,
+) -> Option<()> {
+    let Some(client) = client else {
+        let text = "no client with this identity has that conn";
+        refuse(RefusedWhy::Unexpected, text, reader, writer).await;
+        return None;
+    };
+    writer.send(&mut Batch::from_iter([Bytes::from_static(MOVED)])).await.ok()?;
+    client.move_to(Side::Broker, reader, writer).await
 }
 
 /// Lets the write loop finish, and goes on reading in the meantime: with several transports, unread

@@ -4,7 +4,9 @@ use std::{fs, time::Duration};
 
 use futures_util::future::join_all;
 use rumormill::{
-    broker::{Broker, Client, ClientConfig, Config, TopicConfig},
+    broker::{
+        AckPolicy, Broker, Client, ClientConfig, Config, Routing, SubscriptionEvent, TopicConfig,
+    },
     endpoint::pool::{Idempotency, Limits, Pool},
     identity::Timestamp,
     transport::{self, Listener, PeerIdentity, Reader, Target, Writer, serve},
@@ -80,7 +82,9 @@ async fn a_broker_keeps_a_client_only_if_that_renews_its_certificate() {
         for (volume, name) in volumes.iter().zip(names) {
             authority.issue_lasting(name, LIFETIME).write(&volume.path("..data"));
         }
-        let topics = [("events".parse().unwrap(), TopicConfig::default())].into();
+        let queue = TopicConfig { routing: Routing::Queue, ..TopicConfig::default() };
+        let topics = [(">", TopicConfig::default()), ("jobs", queue)];
+        let topics = topics.map(|(name, topic)| (name.parse().unwrap(), topic)).into();
         let config = Config { topics, ..Config::default() };
         let broker = Broker::start(of_broker.registry(), None, config).unwrap();
         let addr =
@@ -92,18 +96,31 @@ async fn a_broker_keeps_a_client_only_if_that_renews_its_certificate() {
         };
         let renewing = connect(of_renewing).await;
         let expiring = connect(of_expiring).await;
-        let publish_until = async |is_done: &dyn Fn() -> bool| {
+        let mut jobs = renewing.subscribe_to("jobs").ack_policy(AckPolicy::Manual).await.unwrap();
+        renewing.publish_to("jobs", "job").await.unwrap();
+        let job = soon(jobs.next()).await.unwrap();
+        // A pattern shows a gap after each reconnect.
+        let mut events = renewing.subscribe_to("events.*").await.unwrap();
+        let mut sent = 0;
+        let mut exchange_until = async |is_done: &dyn Fn() -> bool| {
             while !is_done() {
-                renewing.publish_to("events", "event").await.unwrap();
+                sent += 1;
+                renewing.publish_to("events.a", sent.to_string()).await.unwrap();
+                let Some(SubscriptionEvent::Message(event)) = events.next().await else {
+                    panic!("{scheme} has lost event {sent}");
+                };
+                assert_eq!(event.payload, sent.to_string());
             }
         };
 
+        let accepted = broker.stats().accepted;
         of_renewing.update(&authority, "a.example");
-        soon(publish_until(&|| renewing.stats().reconnects == 1)).await;
+        soon(exchange_until(&|| broker.stats().accepted > accepted)).await;
         of_broker.update(&authority, "127.0.0.1");
-        soon(publish_until(&|| Timestamp::now().0 > end + 5)).await;
+        soon(exchange_until(&|| Timestamp::now().0 > end + 5)).await;
         until(|| !expiring.stats().is_connected && broker.stats().conns == 1).await;
-        assert_eq!(renewing.stats().reconnects, 2, "{scheme}");
+        assert_eq!(renewing.stats().reconnects, 0, "{scheme}");
+        assert!(jobs.try_next().is_none(), "{scheme} has delivered {job:?} again");
     }))
     .await;
 }
