@@ -113,6 +113,16 @@ async fn only_the_svid_of_a_workload_proves_a_spiffe_id() {
     assert!(!warnings.find(&["a peer's certificate", "more than one URI"]).is_empty());
 }
 
+#[tokio::test]
+async fn a_node_with_an_invalid_svid_does_not_accept_its_next_name_instead() {
+    let authority = Authority::generate();
+    let [own, of_peer] = [(); 2].map(|()| Files::new(&authority, NAME));
+    let uris = [SPIFFE_ID, "spiffe://corp/mail"].map(uri);
+    authority.issue_with(NAME, |params| params.subject_alt_names.extend(uris)).write(own.0.path());
+    let node = listening(builder().mutual_tls(paths(own.0.path()), &[]), "tls").await;
+    join_and_call(builder().mutual_tls(paths(of_peer.0.path()), &[]), &node).await.unwrap_err();
+}
+
 #[test]
 fn an_appended_authority_is_read_without_a_newline_before_it_and_with_a_bom() {
     let authorities = [(); 2].map(|()| Authority::generate().certificate().clone());

@@ -184,7 +184,7 @@ fn or_own_name(patterns: &[Box<str>], own: &[Vec<u8>]) -> Vec<Box<str>> {
         return patterns.to_vec();
     }
     // Further names, such as localhost, may be in the certificates of other services, too.
-    own.first().into_iter().flat_map(|own| names(own)).take(1).collect()
+    own.first().into_iter().flat_map(|own| claimed_names(own)).take(1).collect()
 }
 
 /// Returns why no pattern accepts the certificate. The text continues "the certificate".
@@ -225,14 +225,21 @@ fn is_spiffe_id(uri: &[u8]) -> bool {
     uri.get(..SPIFFE.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SPIFFE))
 }
 
-/// Returns the URIs of a certificate, and then its DNS names.
+/// Returns the names that a certificate proves.
 pub(super) fn names(certificate: &[u8]) -> Vec<Box<str>> {
-    let is_no_svid = svid_problem(certificate).is_some();
+    let mut names = claimed_names(certificate);
+    if svid_problem(certificate).is_some() {
+        names.retain(|name| !is_spiffe_id(name.as_bytes()));
+    }
+    names
+}
+
+/// Returns the URIs of a certificate, and then its DNS names.
+fn claimed_names(certificate: &[u8]) -> Vec<Box<str>> {
     let der = CertificateDer::from(certificate);
     let Ok(certificate) = webpki::EndEntityCert::try_from(&der) else { return Vec::new() };
     // Any text can be a URI here. Without a scheme it would pass as a DNS name, and evade an authority's constraints.
     let uris = certificate.valid_uri_names().filter(|uri| uri.contains("://"));
-    let uris = uris.filter(|uri| !(is_no_svid && is_spiffe_id(uri.as_bytes())));
     uris.chain(certificate.valid_dns_names()).map(Into::into).collect()
 }
 
@@ -269,11 +276,11 @@ mod tests {
     #[test]
     fn a_uri_without_a_scheme_is_no_name() {
         let mut params = rcgen::CertificateParams::default();
-        let uris = ["a.example", "spiffe://corp/a"];
+        let uris = ["a.example", "https://corp/a"];
         params.subject_alt_names =
             uris.map(|it| rcgen::SanType::URI(it.try_into().unwrap())).into();
         let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        assert_eq!(names(certificate.der()), ["spiffe://corp/a".into()]);
+        assert_eq!(names(certificate.der()), ["https://corp/a".into()]);
     }
 
     #[test]
