@@ -187,8 +187,12 @@ impl Error {
     /// Whether one side has refused the certificate of the other, in the handshake of the transport.
     #[must_use]
     pub fn is_of_certificate(&self) -> bool {
-        let error = self.of_transport();
-        matches!(error, Some(TransportError::Refused { .. } | TransportError::Unproven { .. }))
+        // A proxy or a web server refuses conns, too, and only the text tells that from an alert of TLS.
+        matches!(
+            self.of_transport(),
+            Some(TransportError::Refused { problem } | TransportError::Unproven { problem, .. })
+                if problem.contains("certificate")
+        )
     }
 
     /// Whether this is an [`Error::NoPeer`] with that reason.
