@@ -10,8 +10,11 @@ use std::{borrow::Cow, net::Ipv4Addr, ops::Range};
 #[doc(hidden)]
 pub fn hide_login(addr: &str) -> Cow<'_, str> {
     let Some(at) = find_last(addr, AT_SIGNS) else { return addr.into() };
-    let scheme = addr[..at.start].split_once(':').filter(|(_, rest)| rest.starts_with("//"));
-    let start = scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len());
+    let scheme = addr[..at.start].split_once(':');
+    // After an encoded scheme, the first colon is a part of the login.
+    let scheme = scheme.filter(|(scheme, rest)| rest.starts_with("//") && !scheme.contains('%'));
+    let quote = usize::from(addr.starts_with('"'));
+    let start = scheme.map_or(quote, |(scheme, _)| scheme.len() + "://".len());
     if start == at.start {
         return addr.into();
     }
@@ -124,6 +127,7 @@ mod tests {
             }
         }
         assert_eq!(hide_login("token@hub"), "(hidden)@hub");
+        assert_eq!(hide_login(r#""token@hub""#), r#""(hidden)@hub""#);
     }
 
     #[test]

@@ -112,5 +112,4 @@ const LISTED: &[(&str, usize, &str)] = &[
     ),
     ("rumormill/src/testing/transports.rs", 2, "simulated clusters run on mem"),
     ("transport-api/src/addr_syntax/assumed.rs", 3, "for code that has no transport to ask"),
-    ("transport-api/src/passwords.rs", 1, "URLs of other programs that take a token"),
 ];
