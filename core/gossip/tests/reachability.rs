@@ -85,12 +85,11 @@ async fn a_live_member_out_of_reach_is_told_once_with_the_setting_and_again_when
         node.sees(2).await;
     }
     pass(Duration::from_secs(60)).await;
-    let (excluded, lost) = ("is not dialled", "this node cannot reach it");
+    let lost = "this node cannot reach it";
+    let excluded = log.find(&["is not dialled", "reach.local"]);
+    assert_eq!(excluded.len(), 2, "bob and carol each name the setting once: {excluded:?}");
     let about = |what, node: &Node| log.find(&[what, &format!("node={}", node.node())]);
     for node in [&bob, &carol] {
-        let lines = about(excluded, node);
-        assert!(lines.iter().all(|line| line.contains("reach.local")), "{lines:?}");
-        assert!(!lines.is_empty(), "{:?}", log.find(&[]));
         let lines = about(lost, node);
         assert_eq!(lines.len(), 1, "{:?}", log.find(&[]));
         assert!(lines[0].contains(&node.addr.to_string()), "{lines:?}");

@@ -120,6 +120,8 @@ async fn a_removed_node_stays_out_because_of_the_saved_revocations() -> Outcome 
 async fn an_open_invitation_still_works_and_a_used_one_does_not() -> Outcome {
     for release in RELEASES {
         let machines = Machines::new(release)?;
+        // The note would show that the fixture is a copy, whose invitations the issuer cancels.
+        fs::remove_file(machines.path("issuer/node.key.origin")).ok();
         let issuer = machines.start("issuer").await?;
         let refused = machines.redeem("used.invitation").await?;
         assert!(matches!(refused, Err(SetupError::Refused(IssueRefusal::Used))), "{refused:?}");

@@ -74,7 +74,7 @@ async fn a_backup_without_members_catches_up_by_an_address_or_by_a_file() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_invitation_from_after_the_backup_works() {
+async fn no_invitation_from_before_the_restore_works() {
     for (has_journal, has_note) in [(false, true), (true, true), (false, false)] {
         let machines = Machines::new();
         let a = machines.init("a").await;
@@ -92,10 +92,10 @@ async fn no_invitation_from_after_the_backup_works() {
 
         machines.restore();
         let a = machines.restart("a").await;
-        for invitation in [used, cancelled] {
+        for invitation in [used, cancelled].into_iter().chain(earlier) {
             assert_eq!(refusal(machines.redeem("c", &invitation).await), IssueRefusal::Cancelled);
         }
-        let open = earlier.unwrap_or_else(|| a.operator().invite(HOUR).unwrap());
+        let open = a.operator().invite(HOUR).unwrap();
         machines.redeem("c", &open).await.unwrap();
     }
 }

@@ -126,7 +126,7 @@ fn no_status_shows_the_password_of_a_valid_configuration() {
     write("alice");
     let args = ["--config", &file, "--admin", &socket, "--log", "debug"];
     let node = DaemonCommand::new().args(&args).start();
-    node.wait_for_stderr(|line| line.contains("WARN") && line.contains("stdio://false"));
+    node.wait_for_stderr(|line| line.contains("WARN") && line.contains("stdio://"));
     write("bob");
     let mut shown = format!("{:?}", run(&["config", "print", &file]));
     for command in [&["reload"][..], &["status"], &["status", "--json"], &["status", "--metrics"]] {

@@ -179,10 +179,13 @@ fn a_reload_that_a_certificate_has_failed_is_repeated_after_its_renewal() {
     let cert = fs::read(files.file("cert.pem")).expect("a file");
     fs::write(files.file("cert.pem"), "").expect("a file");
     broker.wait_for_stderr(|line| line.contains("the earlier certificate stays in use"));
-    folder.write("broker.toml", &config(&files).replace("billing", "other"));
-    broker.wait_for_stderr(|line| line.contains("nothing was changed"));
+    folder.write(
+        "broker.toml",
+        &(config(&files).replace("billing", "other") + "max_message_size = 999\n"),
+    );
+    broker.wait_for_stderr(|line| line.contains("in force now: topics.bills.publish"));
     fs::write(files.file("cert.pem"), cert).expect("a file");
-    broker.wait_for_stderr(|line| line.contains("reloaded") && line.contains("other.example"));
+    broker.wait_for_stderr(|line| line.contains("reloaded") && line.contains("max_message"));
 }
 
 #[cfg(unix)]
