@@ -119,9 +119,8 @@ impl Attempts {
         }
         self.counted = self.counted.saturating_add(1);
         self.is_costly = cause != Cause::Nack;
-        // A job that has failed together with others must not wait longer for their sake.
-        let is_alone = matches!(doubt, Doubt::None | Doubt::Consumer);
-        let tries = self.costly_tries.saturating_add(is_alone.into());
+        // A job that has failed together with other suspects must not wait longer for their sake.
+        let tries = self.costly_tries.saturating_add((doubt != Doubt::OtherLastDelivery).into());
         self.costly_tries = if self.is_costly && self.is_parked { tries } else { 0 };
         let delay = config.backoff.delay(self.counted);
         if self.counted < config.deliveries() {
@@ -129,7 +128,7 @@ impl Attempts {
             let waits = cause != Cause::Leave || self.is_last(config);
             return Next::Redeliver(if waits { delay } else { Duration::ZERO });
         }
-        let is_certain = taken == Taken::Yes && is_alone;
+        let is_certain = taken == Taken::Yes && matches!(doubt, Doubt::None | Doubt::Consumer);
         let keeps_all = config.max_deliveries == 0 && config.dead_letter.is_none();
         if !is_certain && self.counted == config.deliveries() {
             Next::Redeliver(delay)
