@@ -25,11 +25,8 @@ fn dependencies_only_go_down() {
 #[test]
 fn the_framework_builds_without_the_node_and_the_broker() {
     let is_optional = |folder: &str| OPTIONAL.iter().any(|group| folder.starts_with(group));
-    // Topics encode and compress their messages as calls do.
-    let for_topics = ["node/codec/", "node/compression/"];
     for (from, to) in shipped_dependencies() {
-        let is_for_topics = from == "core/gossip/" && for_topics.contains(&to.as_str());
-        assert!(is_optional(&from) || !is_optional(&to) || is_for_topics, "{from} -> {to}");
+        assert!(is_optional(&from) || !is_optional(&to), "{from} -> {to}");
     }
 }
 
