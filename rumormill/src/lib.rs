@@ -247,8 +247,8 @@
 #![cfg_attr(not(feature = "typed"), doc = "[`Shards`]: #features")]
 #![cfg_attr(not(feature = "gossip"), doc = "[`gossip`]: #features")]
 #![cfg_attr(not(feature = "endpoint"), doc = "[`endpoint`]: #features")]
-#![cfg_attr(not(feature = "endpoint"), doc = "[`Pool`]: #features")]
-#![cfg_attr(feature = "endpoint", doc = "[`Pool`]: endpoint::Pool")]
+#![cfg_attr(not(feature = "pool"), doc = "[`Pool`]: #features")]
+#![cfg_attr(feature = "pool", doc = "[`Pool`]: pool::Pool")]
 #![cfg_attr(not(feature = "broker"), doc = "[`broker`]: #features")]
 #![cfg_attr(not(all(feature = "broker", feature = "node")), doc = "[`broker_server`]: #features")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -301,6 +301,9 @@ pub use rumormill_host::{
 #[cfg(feature = "keys")]
 #[doc(inline)]
 pub use rumormill_identity as identity;
+#[cfg(feature = "pool")]
+#[doc(inline)]
+pub use rumormill_pool as pool;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_protocol as protocol;

@@ -137,16 +137,10 @@ fn is_real_time() -> bool {
     (before..=std::time::Instant::now()).contains(&now)
 }
 
-/// Adds a duration of at most ten years, so that the sum cannot overflow.
-pub(crate) fn saturating_add(from: Instant, by: Duration) -> Instant {
-    from + by.min(DECADE)
-}
-
 /// An eighth of the time for which an ack may wait.
 const TICK: Duration = Duration::from_millis(32);
 /// The difference of two clocks that agree.
 const MAX_DIFFERENCE: Duration = Duration::from_millis(250);
-const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// The system clock, which may go back.
 // Complete: it has no state.

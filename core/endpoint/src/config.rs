@@ -3,16 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use rumormill_pool::{DialPolicy, Retry};
 use rumormill_transport_api::Timeouts;
 
-use crate::{
-    admission::Admission,
-    clock::Clock,
-    connect::policy::DialPolicy,
-    limits::queue::{OVERHEAD, QueueLimits},
-    pool,
-    retry::Retry,
-};
+use crate::{admission::Admission, clock::Clock, limits::queue::{OVERHEAD, QueueLimits}, pool};
 
 /// The configuration of an endpoint.
 ///

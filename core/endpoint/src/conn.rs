@@ -26,6 +26,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rumormill_pool::{internal::{Permit, Opened}, ConnFailure};
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
 use tokio::{
     runtime::Handle,
@@ -33,34 +34,7 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use crate::{
-    conn::{
-        context::{CloseReason, ConnContext},
-        input_limiter::InputLimiter,
-        write_loop::WriteLoop,
-    },
-    frame::Lane,
-    handshake::Established,
-    limits::{
-        accept::AcceptPermit,
-        conn::{Permit, Place},
-    },
-    link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
-    peer::{
-        conns::{ConnRole, Declined},
-        dialer::{DialEvent, DialReason},
-        retransmits::Holder,
-        route::health::Failure,
-        unsent::GiveUp,
-        watch::StreamEnd,
-    },
-    session::RENEWAL_INTERVAL,
-    shared::{headroom::Origin, inner::EndpointInner},
-    stats::{
-        Rejected,
-        transport::{ConnFailure, Opened},
-    },
-};
+use crate::{conn::{context::{CloseReason, ConnContext}, input_limiter::InputLimiter, write_loop::WriteLoop}, frame::Lane, handshake::Established, limits::accept::{AcceptPermit, Place}, link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part}, peer::{conns::{ConnRole, Declined}, dialer::{DialEvent, DialReason}, retransmits::Holder, route::health::Failure, unsent::GiveUp, watch::StreamEnd}, session::RENEWAL_INTERVAL, shared::{headroom::Origin, inner::EndpointInner}, stats::Rejected};
 
 /// Runs a conn whose dialer has confirmed its handshake in `lane`, until it ends.
 pub(crate) async fn run_connection(

@@ -9,30 +9,11 @@ mod name;
 use std::{sync::Arc, time::Duration};
 
 use rumormill_primitives::task::BoxFuture;
+use rumormill_pool::{internal::{CheckedTransport, FailedDial, open_conn, ATTEMPT_DELAY, Race, LimitReached, repeat, Latency}, DialDenied, Retry};
 use rumormill_transport_api::{Addr, End, Error as TransportError, Expect, Target, Transport};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{
-    connect::{
-        checked_transport::CheckedTransport,
-        local_faults::FailedDial,
-        open::open_conn,
-        policy::DialDenied,
-        race::{ATTEMPT_DELAY, Race},
-    },
-    error::{Error, NoPeer, dial::dial_problem},
-    frame::Lane,
-    handshake::{self, Established, conn::HandshakeConn, goal::Goal},
-    limits::conn::LimitReached,
-    peer::{
-        Peer,
-        conns::ConnRole,
-        route::health::{DialPlan, Failure},
-    },
-    retry::{Retry, repeat},
-    shared::inner::EndpointInner,
-    stats::transport::Latency,
-};
+use crate::{error::{Error, NoPeer, dial::{dial_problem, dial_failure}}, frame::Lane, handshake::{self, Established, conn::HandshakeConn, goal::Goal}, peer::{Peer, conns::ConnRole, route::health::{DialPlan, Failure}}, shared::inner::EndpointInner};
 
 impl EndpointInner {
     /// Checks whether an advertised address may be dialled. An address whose transport is unusable
@@ -235,7 +216,7 @@ impl EndpointInner {
     /// Counts and logs a failed dial.
     pub(crate) fn count_failed_dial(&self, addr: &Addr, error: &Error) {
         self.counters.links.failed_dials.add(1);
-        self.counters.transports.counters(addr.scheme()).failed(error);
+        self.counters.transports.counters(addr.scheme()).count_failure(dial_failure(error));
         tracing::debug!(%addr, problem = %dial_problem(error), "a dial has failed");
     }
 

@@ -77,10 +77,8 @@ mod config;
 mod inbox;
 mod link;
 mod peer;
-pub mod pool;
 
 mod admission;
-mod connect;
 mod error;
 #[doc(hidden)]
 pub mod flow;
@@ -103,7 +101,6 @@ pub mod seal;
 mod clock;
 mod features;
 mod restraint;
-mod retry;
 
 pub use addressed::inbox::{AddressedInbox, AddressedMessage};
 #[doc(hidden)]
@@ -119,7 +116,6 @@ pub use admission::{
 pub use builder::{AdmitBy, EndpointBuilder};
 pub use clock::{Clock, SystemClock};
 pub use config::{Config, Signing};
-pub use connect::policy::{DialDenied, DialPolicy};
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
     peer_sender::{PeerSender, TrySendError},
@@ -147,17 +143,17 @@ pub use peer::{
     status::PeerStatus,
     verdict::{FailedTransport, RouteFault, RouteVerdict},
 };
-pub use pool::{Pool, PooledConn};
 #[doc(hidden)]
 pub use restraint::Restraint;
-pub use retry::{Jitter, Retry, RetryBudget};
 #[doc(inline)]
 pub use rumormill_primitives::Histogram;
+pub use rumormill_pool::{
+    self as pool, ConnFailure, DialDenied, DialFailure, DialPolicy, Jitter, Pool, PooledConn, Retry, RetryBudget, TransportSnapshot,
+};
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]
 pub use seal::Cluster;
 pub use shared::{address_table::UnreachableAddr, inner::Event};
 pub use stats::{
     ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
-    transport::{ConnFailure, DialFailure, TransportSnapshot},
 };

@@ -1,14 +1,10 @@
 //! The counters of an endpoint. Every message and frame that is sent, dropped or refused is
 //! counted.
 
-pub(crate) mod transport;
-
 use rumormill_transport_api::Counter;
+use rumormill_pool::{TransportSnapshot, internal::TransportStats};
 
-use crate::{
-    frame::Class,
-    stats::transport::{TransportSnapshot, TransportStats},
-};
+use crate::frame::Class;
 
 /// The live counters of an endpoint; [`Snapshot`] is their copy.
 #[derive(Debug, Default)]

@@ -9,29 +9,12 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use rumormill_pool::{ConnFailure, internal::Direction};
 use rumormill_primitives::long_buffers;
 use rumormill_transport_api::{AnyReader, Error as TransportError, Reader};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    ack::{AckUrgency, AnyAck},
-    conn::{
-        context::{CloseReason, ConnContext},
-        coop::CoopBudget,
-        input_limiter::InputLimiter,
-    },
-    frame::{Frame, Lane, partial_frames::PartialFrames, piece::MAX_SHORT_MESSAGE},
-    handshake_message::{HandshakeMessage, StatelessReset},
-    link::{ABORTED, OPEN, state::ConnState},
-    opened_frame::OpenedFrame,
-    peer::conns::ConnRole,
-    seal::OpenError,
-    session::{CachedKey, EncryptedHead, Sequence, exchange},
-    stats::{
-        Rejected,
-        transport::{ConnFailure, Direction},
-    },
-};
+use crate::{ack::{AckUrgency, AnyAck}, conn::{context::{CloseReason, ConnContext}, coop::CoopBudget, input_limiter::InputLimiter}, frame::{Frame, Lane, partial_frames::PartialFrames, piece::MAX_SHORT_MESSAGE}, handshake_message::{HandshakeMessage, StatelessReset}, link::{ABORTED, OPEN, state::ConnState}, opened_frame::OpenedFrame, peer::conns::ConnRole, seal::OpenError, session::{CachedKey, EncryptedHead, Sequence, exchange}, stats::Rejected};
 
 /// Tells from the wake-ups of a reader that bytes arrive, although no frame is complete.
 ///

@@ -3,22 +3,11 @@
 use std::sync::Arc;
 
 use rumormill_primitives::task::BoxFuture;
+use rumormill_pool::internal::{saturating_add, LimitReached};
 use rumormill_transport_api::{Addr, AnyConn, NodeId};
 use tokio::time::Instant;
 
-use crate::{
-    clock::saturating_add,
-    conn::run_connection,
-    endpoint::Endpoint,
-    error::Error,
-    features::Features,
-    frame::Lane,
-    handshake::{self, Established, conn::HandshakeConn},
-    limits::conn::LimitReached,
-    link::Scope,
-    peer::conns::ConnRole,
-    shared::inner::EndpointInner,
-};
+use crate::{conn::run_connection, endpoint::Endpoint, error::Error, features::Features, frame::Lane, handshake::{self, Established, conn::HandshakeConn}, link::Scope, peer::conns::ConnRole, shared::inner::EndpointInner};
 
 /// For the relays of gossip.
 #[doc(hidden)]

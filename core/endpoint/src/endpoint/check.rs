@@ -3,16 +3,10 @@
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
+use rumormill_pool::internal::Race;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{
-    connect::race::Race,
-    endpoint::Endpoint,
-    error::Error,
-    link::{Link, Scope},
-    peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd},
-    shared::inner::EndpointInner,
-};
+use crate::{endpoint::Endpoint, error::Error, link::{Link, Scope}, peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd}, shared::inner::EndpointInner};
 
 /// The result of [`Endpoint::check_peer_with`].
 // Complete: a peer answers, refuses, or does neither.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rumormill_registry::Error as RegistryError;
+use rumormill_pool::{internal::problem, DialFailure};
 use rumormill_transport_api::{Error as TransportError, with_causes};
 
 use crate::{
@@ -56,20 +57,14 @@ pub(crate) fn dial_problem(error: &Error) -> Box<str> {
     }
 }
 
-/// Returns a text that may have come from a peer in part, shortened and escaped.
-pub(crate) fn problem(text: &str) -> Box<str> {
-    let mut shown = String::new();
-    for character in text.chars().take(MAX_PROBLEM_CHARS) {
-        match character {
-            '\'' | '"' | '\\' => shown.push(character),
-            _ => shown.extend(character.escape_debug()),
-        }
+/// Returns the reason under which a failed dial is counted.
+pub(crate) fn dial_failure(error: &Error) -> DialFailure {
+    match error {
+        Error::Busy { .. } => DialFailure::Busy,
+        Error::Denied { .. } | Error::Refused { .. } => DialFailure::Denied,
+        Error::NoPeer { .. } => DialFailure::NoPeer,
+        Error::Registry(RegistryError::Transport(error)) => error.into(),
+        Error::Timeout { .. } => DialFailure::Timeout,
+        _ => DialFailure::Unusable,
     }
-    if text.chars().nth(MAX_PROBLEM_CHARS).is_some() {
-        shown.push('…');
-    }
-    shown.into()
 }
-
-/// The maximum length of a reason.
-const MAX_PROBLEM_CHARS: usize = 240;

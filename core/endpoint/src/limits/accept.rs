@@ -10,6 +10,7 @@ use rumormill_primitives::{
     Rate, RateUsage,
     sync::{Mutex, MutexGuard},
 };
+use rumormill_pool::internal::Permit;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::{sync::oneshot, time::Instant};
@@ -51,6 +52,9 @@ pub(crate) struct AcceptPermit {
     source: Option<IpAddr>,
     is_authenticated: bool,
 }
+
+/// The place of a conn among all open ones and, if it was accepted, among those of its source.
+pub(crate) type Place = (Permit, Option<AcceptPermit>);
 
 impl AcceptLimiter {
     /// Creates the limits of the sources. `accepted` is the maximum number of accepted conns.

@@ -23,6 +23,7 @@ mod tests;
 use std::{mem::discriminant, time::Duration};
 
 use rumormill_primitives::backoff_delay;
+use rumormill_pool::{internal::{saturating_add, REDIAL_DELAY, DialRetries}, Retry};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -31,11 +32,6 @@ pub(crate) use self::input::{Facts, Input};
 use super::{
     conns::ConnRole,
     route::{Routes, health::search_delay},
-};
-use crate::{
-    clock::saturating_add,
-    connect::local_faults::REDIAL_DELAY,
-    retry::{DialRetries, Retry},
 };
 
 /// The jobs that dial one peer, and the history that their decisions need.

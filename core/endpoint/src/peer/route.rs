@@ -12,15 +12,12 @@ mod transports;
 use std::{collections::BTreeSet, time::Duration};
 
 use rand::{Rng, RngExt};
+use rumormill_pool::internal::host;
 use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
 use self::health::{Failure, RouteHealth};
-use crate::{
-    connect::host,
-    error::{Error, NoPeer},
-    peer::status::Rejection,
-};
+use crate::{error::{Error, NoPeer}, peer::status::Rejection};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]

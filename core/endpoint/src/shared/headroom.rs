@@ -10,15 +10,13 @@ use std::{
 };
 
 use rumormill_primitives::sync::Mutex;
+use rumormill_pool::internal::Evictable;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
 
-use crate::{
-    limits::conn::Evictable,
-    link::{Link, OPEN},
-};
+use crate::link::{Link, OPEN};
 
 /// Keeps a sixteenth of each limit of conns free, as far as conns are idle.
 #[derive(Debug)]

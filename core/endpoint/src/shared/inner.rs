@@ -8,7 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
+use rumormill_pool::{internal::{LocalFaults, TestedAddrs, ConnLimiter, Dialer, DialRetries}, Pool, RetryBudget};
+use rand::{Rng, RngExt, SeedableRng, rngs::{StdRng, SmallRng}};
 use rumormill_identity::SecretKey;
 use rumormill_primitives::{
     EventLimiter, long_buffers,
@@ -24,36 +25,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{
-    admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets},
-    config::{Config, Signing},
-    connect::{local_faults::LocalFaults, tested_addrs::TestedAddrs},
-    error::{Error, RequestError, dial::dial_problem},
-    features::Features,
-    flow::GossipFlows,
-    handshake_message::{CookieKey, Nonce},
-    inbox::{self, reassembly::StalledMessages},
-    limits::{accept::AcceptLimiter, conn::ConnLimiter},
-    peer::{
-        Peer,
-        id::PeerId,
-        route::{Route, long_losses},
-        session::Session,
-    },
-    pool::{Pool, dialer::Dialer},
-    retry::{DialRetries, RetryBudget},
-    seal::{Cluster, NodeSession},
-    session::exchange,
-    shared::{
-        Shared,
-        address_table::{AddressTable, UnreachableAddr},
-        answered_hellos::AnsweredHellos,
-        dial_requests::DialRequests,
-        headroom::{Counts, Headroom},
-    },
-    stats::EndpointCounters,
-    tasks::Tasks,
-};
+use crate::{admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets}, config::{Config, Signing}, error::{Error, RequestError, dial::dial_problem}, features::Features, flow::GossipFlows, handshake_message::{CookieKey, Nonce}, inbox::{self, reassembly::StalledMessages}, limits::accept::AcceptLimiter, peer::{Peer, id::PeerId, route::{Route, long_losses}, session::Session}, seal::{Cluster, NodeSession}, session::exchange, shared::{Shared, address_table::{AddressTable, UnreachableAddr}, answered_hellos::AnsweredHellos, dial_requests::DialRequests, headroom::{Counts, Headroom}}, stats::EndpointCounters, tasks::Tasks};
 
 /// The state that all tasks of an endpoint share.
 pub(crate) struct EndpointInner {
@@ -118,7 +90,7 @@ impl EndpointInner {
     ) -> Self {
         let config = Arc::new(config);
         let conn_limiter = ConnLimiter::new(config.max_conns);
-        let jitter = config.seed.map_or_else(rand::make_rng, |seed| StdRng::seed_from_u64(!seed));
+        let jitter = config.seed.map_or_else(rand::make_rng, |seed| SmallRng::seed_from_u64(!seed));
         let dialer =
             Dialer::new(registry.clone(), counters.transports.clone(), config.retry, jitter);
         let pool = Pool::with_conn_limiter(conn_limiter.clone(), dialer, config.pool);

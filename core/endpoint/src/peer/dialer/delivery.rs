@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use rumormill_pool::internal::REDIAL_DELAY;
 
 use super::{Action, Dialer, Input, Job, JobId, Stage, Step};
-use crate::connect::local_faults::REDIAL_DELAY;
 
 /// Looks after the messages while an attempt takes longer than usual. Open conns of other roles carry them meanwhile.
 /// If there are none, the peer is reported as stuck.

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
+use rumormill_pool::{internal::DialRetries, Retry};
 use tokio::time::Instant;
 
-use crate::{
-    peer::{conns::PeerConns, route::Routes},
-    retry::{DialRetries, Retry},
-};
+use crate::peer::{conns::PeerConns, route::Routes};
 
 /// All that a poll reads or uses up beside the dialer.
 pub(crate) struct Input<'a> {
@@ -39,7 +37,7 @@ pub(crate) struct Facts {
     /// Since when the role has a direct stream that is known to work.
     pub(crate) stream_since: Option<Instant>,
 
-    /// Whether a dial has just failed on a [fault of this host](crate::connect::local_faults) that may soon be over.
+    /// Whether a dial has just failed on a fault of this host that may soon be over.
     pub(crate) has_passing_fault: bool,
     pub(crate) has_better_route: bool,
 

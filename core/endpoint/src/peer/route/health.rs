@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use rand::Rng;
+use rumormill_pool::Retry;
 use rumormill_primitives::backoff_delay;
 use rumormill_transport_api::{Delivery, PathFault};
 use tokio::time::Instant;
@@ -21,12 +22,7 @@ use super::{
     long_losses::{LongLosses, MAX_SHORT_LEN},
     stall_warning::StallWarning,
 };
-use crate::{
-    error::{Error, NoPeer, dial::dial_problem},
-    link::Stuck,
-    peer::status::Rejection,
-    retry::Retry,
-};
+use crate::{error::{Error, NoPeer, dial::dial_problem}, link::Stuck, peer::status::Rejection};
 
 /// What the dials and conns of a route have shown.
 #[derive(Clone, Debug, Default)]

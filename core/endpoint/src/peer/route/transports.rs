@@ -1,11 +1,12 @@
 //! The routes to a peer, taken together by their transport.
 
 use rumormill_transport_api::Addr;
+use rumormill_pool::internal::host;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::{Route, Routes};
-use crate::{connect::host, peer::verdict::FailedTransport};
+use crate::peer::verdict::FailedTransport;
 
 impl Routes {
     /// Returns the transports of which each route has a lasting fault. Open conns lead to the addresses in

@@ -2,11 +2,9 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use rand::{Rng, RngExt};
+use rand::{Rng, RngExt, rngs::SmallRng};
 use rumormill_primitives::backoff_delay;
 use tokio::time::{Instant, sleep_until};
-
-use crate::clock::saturating_add;
 
 /// When and how often an operation is retried.
 ///
@@ -100,7 +98,7 @@ impl Retry {
         F: IntoFuture<Output = Result<T, E>>,
     {
         let delay = |attempt, error: &E| {
-            self.delay(attempt, &mut rand::rng()).filter(|_| is_retryable(error))
+            self.delay(attempt, &mut rand::make_rng::<SmallRng>()).filter(|_| is_retryable(error))
         };
         repeat(operation, delay).await
     }
@@ -116,7 +114,7 @@ impl Retry {
     }
 
     /// Like [`delay`](Self::delay), but returns `None` if the attempt would not begin before `deadline`.
-    pub(crate) fn delay_before(
+    pub fn delay_before(
         &self,
         deadline: Instant,
         attempt: u32,
@@ -145,7 +143,7 @@ impl Retry {
 
 /// Runs `operation` until it succeeds. After each failure, `delay` gets the number of the next attempt
 /// and the error, and returns how long to wait, or `None` to give up.
-pub(crate) async fn repeat<T, E, F: IntoFuture<Output = Result<T, E>>>(
+pub async fn repeat<T, E, F: IntoFuture<Output = Result<T, E>>>(
     mut operation: impl FnMut() -> F,
     mut delay: impl FnMut(u32, &E) -> Option<Duration>,
 ) -> Result<T, E> {
@@ -158,6 +156,11 @@ pub(crate) async fn repeat<T, E, F: IntoFuture<Output = Result<T, E>>>(
         };
         sleep_until(saturating_add(Instant::now(), wait)).await;
     }
+}
+
+/// Adds a duration of at most ten years, so that the sum cannot overflow.
+pub fn saturating_add(from: Instant, by: Duration) -> Instant {
+    from + by.min(DECADE)
 }
 
 fn within(range: RangeInclusive<Duration>, rng: &mut impl Rng) -> Duration {
@@ -208,14 +211,14 @@ impl RetryBudget {
 /// The budget for the retries of dials. Each fault begins with a full one: conns that work need no dials, so nothing
 /// would earn back what an earlier outage has spent.
 #[derive(Debug, Default)]
-pub(crate) struct DialRetries {
+pub struct DialRetries {
     budget: RetryBudget,
     failed_at: Option<Instant>,
 }
 
 impl DialRetries {
     /// Counts a first attempt.
-    pub(crate) fn earn(&mut self, now: Instant) {
+    pub fn earn(&mut self, now: Instant) {
         // A dial that hangs is no pause of the fault, so only a first attempt can tell.
         if self.is_fault_over(now) {
             *self = Self::default();
@@ -223,33 +226,34 @@ impl DialRetries {
         self.budget.earn();
     }
 
-    pub(crate) fn on_failed(&mut self, now: Instant) {
+    pub fn on_failed(&mut self, now: Instant) {
         self.failed_at = Some(now);
     }
 
     /// Takes a retry. Returns whether there was one.
-    pub(crate) fn spend(&mut self) -> bool {
+    pub fn spend(&mut self) -> bool {
         self.budget.spend()
     }
 
     /// Whether the last failure is so old that another one would begin a new fault.
-    pub(crate) fn is_fault_over(&self, now: Instant) -> bool {
+    pub fn is_fault_over(&self, now: Instant) -> bool {
         self.failed_at.is_some_and(|at| now - at > MAX_FAULT_PAUSE)
     }
 }
 
 /// Failures that are at most this far apart belong to one fault. A route that has worked is searched for more often.
-pub(crate) const MAX_FAULT_PAUSE: Duration = Duration::from_secs(3);
+pub const MAX_FAULT_PAUSE: Duration = Duration::from_secs(3);
 const WHOLE: u32 = 1000;
+const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 #[cfg(test)]
 mod tests {
-    use rand::{SeedableRng, rngs::StdRng};
+    use rand::{SeedableRng};
 
     use super::*;
 
-    fn rng() -> StdRng {
-        StdRng::seed_from_u64(7)
+    fn rng() -> SmallRng {
+        SmallRng::seed_from_u64(7)
     }
 
     fn millis(ms: u64) -> Duration {

@@ -23,10 +23,10 @@ tokio::task_local! {
 /// A peer uses a conn as soon as the dialer has confirmed the handshake, and a later one replaces an
 /// earlier one. So an attempt that was dropped after its confirmation would leave the peer without
 /// the conn that has won.
-pub(crate) struct Race<'a, K, T>(Vec<Attempt<'a, K, T>>);
+pub struct Race<'a, K, T>(Vec<Attempt<'a, K, T>>);
 
 /// No attempt of a race is needed any more.
-pub(crate) struct Obsolete;
+pub struct Obsolete;
 
 struct Attempt<'a, K, T> {
     key: K,
@@ -36,14 +36,14 @@ struct Attempt<'a, K, T> {
 }
 
 /// Notes that the current attempt is about to confirm its handshake. The others wait until it ends.
-pub(crate) fn begin_confirming() {
+pub fn begin_confirming() {
     // Not every handshake belongs to a race.
     IS_CONFIRMING.try_with(|is_confirming| is_confirming.store(true, Relaxed)).ok();
 }
 
 /// Runs an attempt of a race whose attempts have their own tasks, and share `has_winner`. Returns `None` if another one
 /// has begun to confirm its handshake first.
-pub(crate) async fn unless_overtaken<T>(
+pub async fn unless_overtaken<T>(
     attempt: impl Future<Output = T>,
     has_winner: &AtomicBool,
 ) -> Option<T> {
@@ -61,13 +61,13 @@ pub(crate) async fn unless_overtaken<T>(
 }
 
 impl<'a, K, T> Race<'a, K, T> {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self(Vec::new())
     }
 
     /// Starts these attempts one by one, until `on_ended` returns a result for one of them, or the race is
     /// [obsolete](Self::next_ended_unless). Each gets a head start, or without one all the time that it takes.
-    pub(crate) async fn staggered<R>(
+    pub async fn staggered<R>(
         mut waiting: impl ExactSizeIterator<Item = (K, impl Future<Output = T> + Send + 'a)>,
         head_start: impl Fn() -> Option<Duration>,
         is_obsolete: impl Fn() -> bool,
@@ -92,12 +92,12 @@ impl<'a, K, T> Race<'a, K, T> {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Starts an attempt.
-    pub(crate) fn start(&mut self, key: K, attempt: impl Future<Output = T> + Send + 'a) {
+    pub fn start(&mut self, key: K, attempt: impl Future<Output = T> + Send + 'a) {
         let is_confirming = Arc::new(AtomicBool::new(false));
         let future = Box::pin(IS_CONFIRMING.scope(is_confirming.clone(), attempt));
         self.0.push(Attempt { key, since: Instant::now(), is_confirming, future });
@@ -107,13 +107,13 @@ impl<'a, K, T> Race<'a, K, T> {
     ///
     /// # Cancel safety
     /// Dropping the future changes nothing.
-    pub(crate) async fn next_ended(&mut self, next_start: Option<Instant>) -> Option<(K, T)> {
+    pub async fn next_ended(&mut self, next_start: Option<Instant>) -> Option<(K, T)> {
         self.next_ended_unless(next_start, || false).await.unwrap_or_default()
     }
 
     /// Like [`next_ended`](Self::next_ended), but first checks at each wake-up whether the race is obsolete. One
     /// with an attempt that confirms its handshake never is.
-    pub(crate) async fn next_ended_unless(
+    pub async fn next_ended_unless(
         &mut self,
         next_start: Option<Instant>,
         is_obsolete: impl Fn() -> bool,
@@ -131,7 +131,7 @@ impl<'a, K, T> Race<'a, K, T> {
     }
 
     /// Returns the attempts that still run, with their durations.
-    pub(crate) fn running(&self) -> impl Iterator<Item = (&K, Duration)> {
+    pub fn running(&self) -> impl Iterator<Item = (&K, Duration)> {
         self.0.iter().map(|attempt| (&attempt.key, attempt.since.elapsed()))
     }
 
@@ -151,7 +151,7 @@ impl<'a, K, T> Race<'a, K, T> {
 }
 
 /// How long to wait for an attempt before the next one starts (RFC 8305, section 8).
-pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+pub const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

@@ -11,23 +11,23 @@ use super::{checked_transport::CheckedTransport, race::ATTEMPT_DELAY};
 
 /// It has an entry for each running test. The callers of tests bound their number.
 #[derive(Debug, Default)]
-pub(crate) struct TestedAddrs(Mutex<Vec<Addr>>);
+pub struct TestedAddrs(Mutex<Vec<Addr>>);
 
 /// Lists an address until it is dropped.
-pub(crate) struct Testing<'a> {
+pub struct Testing<'a> {
     addrs: &'a TestedAddrs,
     addr: &'a Addr,
 }
 
 impl TestedAddrs {
-    pub(crate) fn begin<'a>(&'a self, addr: &'a Addr) -> Testing<'a> {
+    pub fn begin<'a>(&'a self, addr: &'a Addr) -> Testing<'a> {
         self.0.lock().push(addr.clone());
         Testing { addrs: self, addr }
     }
 
     /// While the address of `target` is tested, dials it once the listener's socket is free. Returns `None` if the
     /// dial is to go on as usual. The caller sets the deadline.
-    pub(crate) async fn open_in_turn(
+    pub async fn open_in_turn(
         &self,
         transport: &CheckedTransport<'_>,
         target: &Target,

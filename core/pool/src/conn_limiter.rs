@@ -22,7 +22,6 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::limits::accept::AcceptPermit;
 
 /// Limits the open conns of a node: the links of its endpoint and the conns of its pool together.
 ///
@@ -32,7 +31,7 @@ use crate::limits::accept::AcceptPermit;
 ///
 /// An accepted conn that finds no permit gets a provisional one, of which there are a few beyond the
 /// limit. It may wait for a regular one once its peer is authenticated, so a stranger evicts nothing.
-pub(crate) struct ConnLimiter {
+pub struct ConnLimiter {
     limit: usize,
     permits: Arc<Semaphore>,
     provisional: Arc<Semaphore>,
@@ -66,7 +65,7 @@ struct Refusals {
 }
 
 /// A pool, whose idle conns make room for others.
-pub(crate) trait IdlePool: Send + Sync {
+pub trait IdlePool: Send + Sync {
     /// Begins to close the conn that was unused longest, if one is idle. The conn gives up its slot, and
     /// counts under the caller's permit. The future returns false if the conn is still closing, with a
     /// slot again.
@@ -74,7 +73,7 @@ pub(crate) trait IdlePool: Send + Sync {
 }
 
 /// A link, which can be closed to make room while it is idle.
-pub(crate) trait Evictable: Send + Sync {
+pub trait Evictable: Send + Sync {
     /// Returns since when it has been idle, or `None` if it is in use.
     fn idle_since(&self) -> Option<Instant>;
 
@@ -84,16 +83,13 @@ pub(crate) trait Evictable: Send + Sync {
 
 /// The right to open one conn; dropping it releases the right.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub struct Permit {
     _permit: OwnedSemaphorePermit,
     /// Dropped after the permit, so that the tasks which it wakes find that free.
     release: Release,
     /// Whether it is beyond the limit, and has to be replaced soon.
-    pub(crate) is_provisional: bool,
+    pub is_provisional: bool,
 }
-
-/// The place of a conn among all open ones and, if it was accepted, among those of its source.
-pub(crate) type Place = (Permit, Option<AcceptPermit>);
 
 /// Reports the end of a permit when it is dropped.
 #[derive(Debug)]
@@ -103,24 +99,24 @@ struct Release {
 }
 
 /// Counts one conn of the pool that is idle or closing, and holds no permit.
-pub(crate) struct IdleSlot(Arc<Usage>);
+pub struct IdleSlot(Arc<Usage>);
 
 /// All permits are in use, and none was released in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("all {limit} conns are in use, and none was released in time; raise `conns`")]
-pub(crate) struct LimitReached {
+pub struct LimitReached {
     /// The maximum number of conns.
-    pub(crate) limit: usize,
+    pub limit: usize,
 }
 
 impl ConnLimiter {
     /// Creates a limiter for at most `limit` conns.
-    pub(crate) fn new(limit: usize) -> Arc<Self> {
+    pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self::with_limit(limit))
     }
 
     /// Creates a limiter for a pool without an endpoint.
-    pub(crate) fn for_pool(limit: usize) -> Arc<Self> {
+    pub fn for_pool(limit: usize) -> Arc<Self> {
         Arc::new(Self { has_links: false, ..Self::with_limit(limit) })
     }
 
@@ -142,7 +138,7 @@ impl ConnLimiter {
 
     /// Registers a link, which is evicted when it is idle and a task waits. Links that were dropped
     /// are removed.
-    pub(crate) fn register(&self, link: Weak<dyn Evictable>) {
+    pub fn register(&self, link: Weak<dyn Evictable>) {
         let mut links = self.links();
         links.retain(is_alive);
         links.push(link);
@@ -150,7 +146,7 @@ impl ConnLimiter {
 
     /// Registers the pool, whose idle conns are evicted first, the one that was unused longest before
     /// the others.
-    pub(crate) fn register_pool(&self, pool: Weak<dyn IdlePool>) {
+    pub fn register_pool(&self, pool: Weak<dyn IdlePool>) {
         assert!(self.pool.set(pool).is_ok(), "invariant: a limiter has one pool");
     }
 
@@ -161,34 +157,34 @@ impl ConnLimiter {
     ///
     /// # Cancel safety
     /// Dropping the future gives up its turn, and keeps no permit.
-    pub(crate) async fn acquire(&self, deadline: Instant) -> Result<Permit, LimitReached> {
+    pub async fn acquire(&self, deadline: Instant) -> Result<Permit, LimitReached> {
         let permit = self.reserve(deadline).await?;
         self.make_room(deadline).await?;
         Ok(permit)
     }
 
     /// Whether a conn can be opened without evicting a link.
-    pub(crate) fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         self.in_use() < self.limit
     }
 
     /// Whether so many links are open that idle ones should be closed as usual, even if they are the
     /// only way to their peer.
-    pub(crate) fn is_crowded(&self) -> bool {
+    pub fn is_crowded(&self) -> bool {
         self.limit / 4 * 3 <= self.link_count()
     }
 
-    pub(crate) fn link_count(&self) -> usize {
+    pub fn link_count(&self) -> usize {
         self.in_use().saturating_sub(self.usage.pooled.load(SeqCst))
     }
 
     /// Returns a permit, if one is free. Evicts nothing.
-    pub(crate) fn try_acquire(&self) -> Option<Permit> {
+    pub fn try_acquire(&self) -> Option<Permit> {
         self.try_reserve().filter(|_| self.in_use() + self.idle() <= self.limit)
     }
 
     /// Returns a permit for the handshake of an accepted conn: a free one, or else a provisional one.
-    pub(crate) fn try_acquire_for_handshake(&self) -> Option<Permit> {
+    pub fn try_acquire_for_handshake(&self) -> Option<Permit> {
         let permit = self.try_acquire().or_else(|| {
             let permit = self.provisional.clone().try_acquire_owned().ok()?;
             Some(Permit { is_provisional: true, ..self.permit(permit) })
@@ -243,7 +239,7 @@ impl ConnLimiter {
 
     /// Returns how many more permits the pool may take: up to three quarters of those that links do not
     /// hold, so that a new link finds room without evicting another. It may have one in any case.
-    pub(crate) fn room_for_pool(&self) -> usize {
+    pub fn room_for_pool(&self) -> usize {
         let free = self.permits.available_permits();
         if !self.has_links {
             return free;
@@ -255,7 +251,7 @@ impl ConnLimiter {
     }
 
     /// Returns a free permit for the pool. Call [`make_room`](Self::make_room) before a conn is opened.
-    pub(crate) fn try_reserve_for_pool(&self) -> Option<Permit> {
+    pub fn try_reserve_for_pool(&self) -> Option<Permit> {
         let mut permit = self.permit(self.permits.clone().try_acquire_owned().ok()?);
         self.usage.pooled.fetch_add(1, SeqCst);
         permit.release.is_pooled = true;
@@ -263,7 +259,7 @@ impl ConnLimiter {
     }
 
     /// Waits until a permit or a slot is dropped, counted from this call.
-    pub(crate) fn released(&self) -> Notified<'_> {
+    pub fn released(&self) -> Notified<'_> {
         self.usage.released.notified()
     }
 
@@ -291,7 +287,7 @@ impl ConnLimiter {
     ///
     /// # Cancel safety
     /// If the future is dropped, that conn is closed in the background.
-    pub(crate) async fn make_room(&self, deadline: Instant) -> Result<(), LimitReached> {
+    pub async fn make_room(&self, deadline: Instant) -> Result<(), LimitReached> {
         loop {
             let released = self.released();
             if self.in_use() + self.idle() <= self.limit {
@@ -315,13 +311,13 @@ impl ConnLimiter {
     /// Counts a conn that becomes idle. Its permit is dropped afterwards, and the slot is dropped
     /// only after the conn was dropped or has got a permit, so that never fewer conns are counted
     /// than exist.
-    pub(crate) fn count_idle(&self) -> IdleSlot {
+    pub fn count_idle(&self) -> IdleSlot {
         self.usage.idle.fetch_add(1, SeqCst);
         IdleSlot(self.usage.clone())
     }
 
     /// Returns the maximum number of conns.
-    pub(crate) fn limit(&self) -> usize {
+    pub fn limit(&self) -> usize {
         self.limit
     }
 

@@ -11,15 +11,7 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::{
-    pool::{
-        Idempotency,
-        error::Error,
-        inner::{ActiveConn, CheckoutPermit, Dial, Health, Release, deadline_after, health},
-        stats::Ended,
-    },
-    stats::transport::{ConnFailure, Direction, Latency, TransportCounters},
-};
+use crate::{pool::{Idempotency, error::Error, inner::{ActiveConn, CheckoutPermit, Dial, Health, Release, deadline_after, health}, stats::Ended}, transport_stats::{ConnFailure, Direction, Latency, TransportCounters}};
 
 /// A conn that was checked out of a pool. Dropping it returns it.
 ///

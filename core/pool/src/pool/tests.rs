@@ -7,7 +7,7 @@ use rumormill_transport_api::{
 use rumormill_transport_mem::Network;
 
 use super::*;
-use crate::limits::conn::{Evictable, Permit};
+use crate::conn_limiter::{Evictable, Permit};
 
 const SECOND: Duration = Duration::from_secs(1);
 

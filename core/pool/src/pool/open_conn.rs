@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rumormill_transport_api::AnyConn;
 
-use crate::stats::transport::{Opened, TransportCounters};
+use crate::transport_stats::{Opened, TransportCounters};
 
 /// A conn of a pool. It counts for its transport until it is dropped.
 pub(super) struct OpenConn {

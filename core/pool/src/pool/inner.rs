@@ -20,22 +20,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{
-    clock::saturating_add,
-    limits::conn::{ConnLimiter, IdlePool, IdleSlot, LimitReached},
-    pool::{
-        Limits,
-        closing::Closing,
-        dialer::Dialer,
-        error::Error,
-        idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef},
-        open_conn::OpenConn,
-        permits::{Permits, Turn},
-        stats::{Ended, Snapshot},
-    },
-    retry::repeat,
-    stats::transport::Direction,
-};
+use crate::{retry::{saturating_add, repeat}, conn_limiter::{ConnLimiter, IdlePool, IdleSlot, LimitReached}, pool::{Limits, closing::Closing, dialer::Dialer, error::Error, idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef}, open_conn::OpenConn, permits::{Permits, Turn}, stats::{Ended, Snapshot}}, transport_stats::Direction};
 
 /// The state that the clones of a pool, its conns and its background task share.
 pub(super) struct PoolInner {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::connect::{checked_transport::CheckedTransport, race::ATTEMPT_DELAY};
 
 /// Dials `target`. The caller sets the deadline.
-pub(crate) async fn open_conn(
+pub async fn open_conn(
     transport: &CheckedTransport<'_>,
     target: &Target,
     fault: Option<PathFault>,
@@ -41,7 +41,7 @@ pub(crate) async fn open_conn(
 }
 
 /// Dials `target` from a new source port, as far as the transport can. A firewall may keep old flows alone.
-pub(crate) async fn open_new_flow(
+pub async fn open_new_flow(
     transport: &CheckedTransport<'_>,
     target: &Target,
 ) -> Result<AnyConn, Error> {

@@ -3,15 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rumormill_primitives::{Histogram, sync::Mutex};
-use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Counter, Error as TransportError};
 
-use crate::error::Error;
 
 /// The live counters of all transports. The set of transports is fixed at the start. Clones share
 /// the counters.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TransportStats {
+pub struct TransportStats {
     by_scheme: BTreeMap<Box<str>, Arc<TransportCounters>>,
     /// For conns whose address names no transport of the registry.
     others: Arc<TransportCounters>,
@@ -19,7 +17,7 @@ pub(crate) struct TransportStats {
 
 /// The live counters of one transport; [`TransportSnapshot`] is their copy.
 #[derive(Debug, Default)]
-pub(crate) struct TransportCounters {
+pub struct TransportCounters {
     dialled: Counter,
     accepted: Counter,
     ended: Counter,
@@ -32,7 +30,7 @@ pub(crate) struct TransportCounters {
 
 /// A duration that is measured.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Latency {
+pub enum Latency {
     Dial,
     Handshake,
     RoundTrip,
@@ -40,21 +38,21 @@ pub(crate) enum Latency {
 
 /// The direction of frames, seen from this node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Direction {
+pub enum Direction {
     In,
     Out,
 }
 
 /// Which side has opened a conn.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Opened {
+pub enum Opened {
     Accepted,
     Dialled,
 }
 
 /// Counts an open conn until it is dropped.
 #[derive(Debug)]
-pub(crate) struct ActiveConnGuard<'a>(&'a TransportCounters);
+pub struct ActiveConnGuard<'a>(&'a TransportCounters);
 
 /// Why a dial has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -146,60 +144,56 @@ impl TransportSnapshot {
 }
 
 impl TransportStats {
-    pub(crate) fn of<'a>(schemes: impl Iterator<Item = &'a str>) -> Self {
+    pub fn of<'a>(schemes: impl Iterator<Item = &'a str>) -> Self {
         let by_scheme = schemes.map(|scheme| (scheme.into(), Arc::default())).collect();
         Self { by_scheme, others: Arc::default() }
     }
 
-    pub(crate) fn counters(&self, scheme: &str) -> &Arc<TransportCounters> {
+    pub fn counters(&self, scheme: &str) -> &Arc<TransportCounters> {
         self.by_scheme.get(scheme).unwrap_or(&self.others)
     }
 
-    pub(crate) fn schemes(&self) -> impl Iterator<Item = &str> {
+    pub fn schemes(&self) -> impl Iterator<Item = &str> {
         self.by_scheme.keys().map(|scheme| &**scheme)
     }
 
-    pub(crate) fn snapshot(&self) -> Vec<TransportSnapshot> {
+    pub fn snapshot(&self) -> Vec<TransportSnapshot> {
         self.by_scheme.iter().map(|(scheme, counters)| counters.snapshot(scheme)).collect()
     }
 }
 
 impl TransportCounters {
-    pub(crate) fn open(&self, by: Opened) -> ActiveConnGuard<'_> {
+    pub fn open(&self, by: Opened) -> ActiveConnGuard<'_> {
         self.opened(by);
         ActiveConnGuard(self)
     }
 
     /// Counts a conn as open, until [`ended`](Self::ended).
-    pub(crate) fn opened(&self, by: Opened) {
+    pub fn opened(&self, by: Opened) {
         match by {
             Opened::Accepted => self.accepted.add(1),
             Opened::Dialled => self.dialled.add(1),
         }
     }
 
-    pub(crate) fn ended(&self) {
+    pub fn ended(&self) {
         self.ended.add(1);
     }
 
-    pub(crate) fn moved(&self, direction: Direction, frames: usize, bytes: usize) {
+    pub fn moved(&self, direction: Direction, frames: usize, bytes: usize) {
         self.frames[direction as usize].add(frames as u64);
         self.bytes[direction as usize].add(bytes as u64);
     }
 
-    pub(crate) fn failed(&self, error: &Error) {
-        self.count_failure(reason(error));
-    }
-
-    pub(crate) fn count_failure(&self, why: DialFailure) {
+    pub fn count_failure(&self, why: DialFailure) {
         self.failed_dials[why as usize].add(1);
     }
 
-    pub(crate) fn broke(&self, why: ConnFailure) {
+    pub fn broke(&self, why: ConnFailure) {
         self.failed_conns[why as usize].add(1);
     }
 
-    pub(crate) fn record_latency(&self, what: Latency, duration: Duration) {
+    pub fn record_latency(&self, what: Latency, duration: Duration) {
         let histogram = &self.latencies[what as usize];
         histogram.lock().record(duration);
     }
@@ -243,8 +237,8 @@ impl Drop for ActiveConnGuard<'_> {
     }
 }
 
-impl DialFailure {
-    pub(crate) fn of(error: &TransportError) -> Self {
+impl From<&TransportError> for DialFailure {
+    fn from(error: &TransportError) -> Self {
         match error {
             TransportError::Busy { .. } => Self::Busy,
             TransportError::Refused { .. } => Self::Denied,
@@ -258,17 +252,6 @@ impl DialFailure {
             }
             _ => Self::Unusable,
         }
-    }
-}
-
-fn reason(error: &Error) -> DialFailure {
-    match error {
-        Error::Busy { .. } => DialFailure::Busy,
-        Error::Denied { .. } | Error::Refused { .. } => DialFailure::Denied,
-        Error::NoPeer { .. } => DialFailure::NoPeer,
-        Error::Registry(RegistryError::Transport(error)) => DialFailure::of(error),
-        Error::Timeout { .. } => DialFailure::Timeout,
-        _ => DialFailure::Unusable,
     }
 }
 

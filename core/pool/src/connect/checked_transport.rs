@@ -15,21 +15,21 @@ use tracing::debug;
 use super::policy::DialPolicy;
 
 /// The transport for the dials of one address.
-pub(crate) struct CheckedTransport<'a> {
+pub struct CheckedTransport<'a> {
     /// For all but dials.
-    pub(crate) inner: AnyTransport,
+    pub inner: AnyTransport,
     /// The name in the address, if that is not trusted, and the policy for its addresses.
-    pub(crate) name: Option<(HostPort, &'a DialPolicy)>,
+    pub name: Option<(HostPort, &'a DialPolicy)>,
 }
 
 impl CheckedTransport<'_> {
     /// Returns the transport for an address that needs no further check.
-    pub(crate) fn trusted(inner: AnyTransport) -> Self {
+    pub fn trusted(inner: AnyTransport) -> Self {
         Self { inner, name: None }
     }
 
     /// Dials `target`, and avoids a fault of its path if the transport can.
-    pub(crate) async fn dial(
+    pub async fn dial(
         &self,
         target: &Target,
         fault: Option<PathFault>,

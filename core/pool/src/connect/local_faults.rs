@@ -13,10 +13,10 @@ use rumormill_transport_api::{
 };
 use tokio::time::Instant;
 
-use crate::{connect::host, error::dial::problem, retry::MAX_FAULT_PAUSE};
+use crate::{connect::{host, problem}, retry::MAX_FAULT_PAUSE};
 
 /// The hosts that conns have reached, and the addresses to which this host has lately failed to send.
-pub(crate) struct LocalFaults {
+pub struct LocalFaults {
     tables: Mutex<Tables>,
     /// After longer than this without a failure, the next one begins another fault.
     max_pause: Duration,
@@ -38,28 +38,28 @@ struct Fault {
 
 /// A dial that has just failed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FailedDial<'a> {
-    pub(crate) addr: &'a Addr,
-    pub(crate) error: &'a TransportError,
-    pub(crate) began: Instant,
+pub struct FailedDial<'a> {
+    pub addr: &'a Addr,
+    pub error: &'a TransportError,
+    pub began: Instant,
     /// Whether the address should have a route, even if its host was never reached.
-    pub(crate) expects_route: bool,
+    pub expects_route: bool,
 }
 
 impl<'a> FailedDial<'a> {
-    pub(crate) fn new(addr: &'a Addr, error: &'a TransportError, began: Instant) -> Self {
+    pub fn new(addr: &'a Addr, error: &'a TransportError, began: Instant) -> Self {
         Self { addr, error, began, expects_route: false }
     }
 }
 
 impl LocalFaults {
     /// An endpoint dials a failed route only every few seconds, and still has to find that its fault lasts.
-    pub(crate) fn of_endpoint() -> Self {
+    pub fn of_endpoint() -> Self {
         Self::new(MAX_FAULT_PAUSE)
     }
 
     /// A pool dials only for its callers, so it does not see a fault end while none of them waits.
-    pub(crate) fn of_pool() -> Self {
+    pub fn of_pool() -> Self {
         Self::new(MAX_FAILURE_AGE)
     }
 
@@ -70,7 +70,7 @@ impl LocalFaults {
     }
 
     /// Notes a conn that either side has dialled.
-    pub(crate) fn on_reached(&self, addr: &Addr, now: Instant) {
+    pub fn on_reached(&self, addr: &Addr, now: Instant) {
         let Tables { reached, faults, .. } = &mut *self.tables.lock();
         faults.remove(addr);
         reached.insert(host(addr).into(), now);
@@ -81,7 +81,7 @@ impl LocalFaults {
     }
 
     /// Notes a failed dial. Returns whether the failure is excused, and so does not count against the route.
-    pub(crate) fn on_failed(&self, dial: FailedDial<'_>, now: Instant) -> bool {
+    pub fn on_failed(&self, dial: FailedDial<'_>, now: Instant) -> bool {
         let FailedDial { addr, error, began, expects_route } = dial;
         let Tables { reached, faults, warnings } = &mut *self.tables.lock();
         // A dead neighbor is unreachable, too, but the system takes seconds to find that out.
@@ -121,12 +121,12 @@ impl LocalFaults {
     }
 
     /// Whether a dial of `addr` has just failed on a fault that may soon be over.
-    pub(crate) fn is_passing(&self, addr: &Addr, now: Instant) -> bool {
+    pub fn is_passing(&self, addr: &Addr, now: Instant) -> bool {
         self.tables.lock().faults.get(addr).is_some_and(|fault| fault.is_passing(now))
     }
 
     /// Returns the delay before the next dial of `addr`, if its fault is passing and there is time for one.
-    pub(crate) fn redial_delay(
+    pub fn redial_delay(
         &self,
         addr: &Addr,
         deadline: Instant,
@@ -143,7 +143,7 @@ impl Fault {
 }
 
 /// The pause between two dials during a passing fault. They send nothing, so they need no back-off and no budget.
-pub(crate) const REDIAL_DELAY: Duration = Duration::from_millis(250);
+pub const REDIAL_DELAY: Duration = Duration::from_millis(250);
 /// How long a fault is waited out: the 3 s that may lose nothing, and a margin.
 const LOCAL_FAULT_TIMEOUT: Duration = Duration::from_secs(4);
 /// A dial that takes longer has not failed at once. This leaves time for the error of a distant router.

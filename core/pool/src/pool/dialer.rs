@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::{Error as RegistryError, Registry};
 use rumormill_transport_api::{
@@ -11,34 +11,25 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, timeout};
 
-use crate::{
-    connect::{
-        checked_transport::CheckedTransport,
-        local_faults::{FailedDial, LocalFaults},
-        open::open_conn,
-    },
-    pool::{error::Error, open_conn::OpenConn},
-    retry::{Retry, RetryBudget},
-    stats::transport::{DialFailure, Latency, TransportStats},
-};
+use crate::{connect::{checked_transport::CheckedTransport, local_faults::{FailedDial, LocalFaults}, open::open_conn}, pool::{error::Error, open_conn::OpenConn}, retry::{Retry, RetryBudget}, transport_stats::{DialFailure, Latency, TransportStats}};
 
 /// Dials the conns of a pool, and counts them for their transports.
-pub(crate) struct Dialer {
+pub struct Dialer {
     registry: Arc<Registry>,
     pub(super) transports: TransportStats,
     retry: Retry,
     /// Not that of the endpoint: dead servers must not use up the retries for its peers.
     budget: Mutex<RetryBudget>,
     local_faults: LocalFaults,
-    rng: Mutex<StdRng>,
+    rng: Mutex<SmallRng>,
 }
 
 impl Dialer {
-    pub(crate) fn new(
+    pub fn new(
         registry: Arc<Registry>,
         transports: TransportStats,
         retry: Retry,
-        rng: StdRng,
+        rng: SmallRng,
     ) -> Self {
         Self {
             registry,
@@ -150,7 +141,7 @@ async fn open_with_request(
 fn failure(error: &Error) -> DialFailure {
     match error {
         Error::Timeout { .. } => DialFailure::Timeout,
-        _ => of_transport(error).map_or(DialFailure::Unusable, DialFailure::of),
+        _ => of_transport(error).map_or(DialFailure::Unusable, DialFailure::from),
     }
 }
 
