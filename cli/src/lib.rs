@@ -52,8 +52,8 @@ use rumormill as _;
 use std::{mem, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rumormill_primitives::passwords::{hide_login, hide_passwords};
 use rumormill_registry::Catalog;
-use rumormill_transport_api::{hide_login, hide_passwords};
 use tokio::runtime::{Builder, Runtime};
 use tracing::level_filters::LevelFilter;
 

@@ -66,7 +66,7 @@ impl Command {
 /// Names the options for what the library says of missing certificates. `peer` is what was dialled.
 #[cfg(feature = "identity")]
 pub(crate) fn with_options(problem: &str, peer: &str) -> String {
-    use rumormill_transport_api::VerifiedDial;
+    use rumormill_transport_api::AddrInfo;
 
     const ADD_ID: &str = "add its id to the address (?expect=NODEID)";
     let needed = format!("the peer refused: {}", tls::CERTIFICATE_NEEDED);
@@ -80,7 +80,7 @@ pub(crate) fn with_options(problem: &str, peer: &str) -> String {
         .replace(&needed, &format!("{peer} asks for a certificate: --ca, --cert, --key"))
         .replace(tls::UNKNOWN_AUTHORITY, unknown_authority)
         .replace(ADD_ID, "name its id with --expect NODEID")
-        .replace(VerifiedDial::USE_AUTHORITY, "use an authority with --ca, --cert and --key")
+        .replace(AddrInfo::USE_AUTHORITY, "use an authority with --ca, --cert and --key")
 }
 
 /// Returns the problem as it is, since no transport of this build checks certificates.

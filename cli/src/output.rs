@@ -29,8 +29,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::{json_line, sync::Mutex};
-use rumormill_transport_api::hide_passwords;
+use rumormill_primitives::{json_line, sync::Mutex, passwords::hide_passwords};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

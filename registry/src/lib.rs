@@ -33,8 +33,9 @@ mod registry;
 
 mod catalog;
 mod error;
+mod verified_dial;
 
 #[doc(hidden)]
-pub use catalog::Catalog;
+pub use {catalog::Catalog, verified_dial::VerifiedDial};
 pub use error::{Error, Result};
 pub use registry::Registry;

@@ -9,10 +9,9 @@ use std::{
 };
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use rumormill_primitives::passwords::{hide_login, has_split_password};
 
-use crate::{
-    AddrSyntax, Error, NodeId, Options, Result, excerpt, hide_login, passwords::has_split_password,
-};
+use crate::{AddrSyntax, Error, NodeId, Options, Result, excerpt};
 
 /// An address of any transport: `scheme://rest?option=value&option=value`.
 ///

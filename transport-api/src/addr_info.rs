@@ -34,7 +34,7 @@ pub struct AddrInfo {
     supports_mutual_tls: bool,
     syntax: Option<AddrSyntax>,
     pub(crate) path: Option<Box<str>>,
-    pub(crate) unverified: Option<&'static str>,
+    unverified: Option<&'static str>,
 }
 
 /// Whether a node looks up the host name in an address before it joins there.
@@ -128,6 +128,14 @@ impl AddrInfo {
     pub fn with_unverified(self, remedy: Option<&'static str>) -> Self {
         Self { unverified: remedy, ..self }
     }
+
+    /// Returns what was passed to [`with_unverified`](Self::with_unverified).
+    pub fn unverified(&self) -> Option<&'static str> {
+        self.unverified
+    }
+
+    /// The remedy for transports that take their authorities from the credentials.
+    pub const USE_AUTHORITY: &str = "give the registry credentials with an authority";
 
     /// Sets whether dials and listeners at the address use a node's mutual TLS, if it has that.
     #[doc(hidden)]

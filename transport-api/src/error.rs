@@ -2,7 +2,9 @@
 
 use std::{fmt, io, time::Duration};
 
-use crate::{Addr, LocalFault, hide_login, hide_password, hide_passwords};
+use rumormill_primitives::passwords::{hide_login, hide_password, hide_passwords};
+
+use crate::{Addr, LocalFault};
 
 /// The result of a call of the contract.
 pub type Result<T> = std::result::Result<T, Error>;

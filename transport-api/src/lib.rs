@@ -225,7 +225,6 @@ mod factory;
 mod wrapper;
 
 mod parts;
-mod passwords;
 
 pub use bytes;
 pub use inventory;
@@ -244,8 +243,6 @@ pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
 pub use local_fault::LocalFault;
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};
-#[doc(hidden)]
-pub use passwords::{hide_login, hide_password, hide_passwords};
 pub use received::{ReceivedBatch, ReceivedMessage, ReceivedMessages};
 #[doc(inline)]
 pub use rumormill_primitives::with_causes;
@@ -260,16 +257,12 @@ pub use parts::{
     host_port::{HostPort, bind_error, interface_error, unspecified_to_loopback},
     ip::{canonical, source_of},
     ip_network::{IpNetwork, IpNetworkError},
+    option_table,
     presets::{Buffers, Timeouts},
     race,
     serve::{
         Backoff, Limits, Server, ServerStats, accept_next, serve, warn_if_descriptors_are_exhausted,
     },
     tuning::{request_buffer_size, request_option},
-};
-#[doc(hidden)]
-pub use parts::{
-    bare_ipv6::BareIpv6, dial_ports, frame::poll_write_each, option_table,
-    verified_dial::VerifiedDial,
 };
 pub use wrapper::Wrapper;

@@ -9,14 +9,9 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::{
-    nearest,
-    quantity::{
-        duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
-    },
-};
+use rumormill_primitives::{nearest, quantity::{duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem}, passwords::hide_password};
 
-use crate::{Error, Result, excerpt, hide_password};
+use crate::{Error, Result, excerpt};
 
 /// Options as text, by key. Each key occurs once.
 ///

@@ -1,8 +1,5 @@
 //! Parts that transports are built from. The contract requires none of them.
 
-pub(crate) mod bare_ipv6;
-#[doc(hidden)]
-pub mod dial_ports;
 pub(crate) mod host_port;
 pub(crate) mod ip;
 pub(crate) mod ip_network;
@@ -19,4 +16,3 @@ pub(crate) mod accept_errors;
 pub(crate) mod event_loops;
 pub(crate) mod handshakes;
 pub(crate) mod serve;
-pub(crate) mod verified_dial;

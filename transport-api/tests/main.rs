@@ -1,7 +1,7 @@
 //! The integration tests of this crate, in one program.
 
-mod dial_ports;
 mod frame;
 mod handshakes;
+mod passwords;
 mod serve;
 mod wrapper;

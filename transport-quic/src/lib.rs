@@ -164,11 +164,7 @@ pub use streams::{ByteReader, ByteWriter};
 use std::{fmt, sync::Arc};
 
 use rumormill_identity::tls::{Sessions, Tls};
-use rumormill_transport_api::{
-    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
-    FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport,
-    VerifiedDial, inventory,
-};
+use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport, inventory};
 
 use crate::{
     config::ClientConfigs, full_mtu_hosts::FullMtuHosts, settings::ExtraSettings, sockets::Sockets,
@@ -308,7 +304,7 @@ impl Transport for Quic {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        let remedy = self.inner.tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
+        let remedy = self.inner.tls.proves_nodes().then_some(AddrInfo::USE_AUTHORITY);
         let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp);
         Ok(info.with_unverified(remedy).with_mutual_tls(true))
     }

@@ -7,8 +7,8 @@ use std::{
 };
 
 use rumormill_primitives::sync::{Mutex, MutexGuard};
-use rumormill_quic_socket::DialSockets;
-use rumormill_transport_api::{Addr, HostPort, Result, Target, canonical, dial_ports::Lease};
+use rumormill_quic_socket::{DialSockets, Lease};
+use rumormill_transport_api::{Addr, HostPort, Result, Target, canonical};
 
 use crate::socket::Socket;
 

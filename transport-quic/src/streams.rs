@@ -10,9 +10,8 @@ use std::{
 };
 
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
-use rumormill_transport_api::{
-    Addr, Conn, FrameReader, FrameWriter, Info, PeerIdentity, poll_write_each,
-};
+use rumormill_quic_socket::poll_write_each;
+use rumormill_transport_api::{Addr, Conn, FrameReader, FrameWriter, Info, PeerIdentity};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{

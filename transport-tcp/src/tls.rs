@@ -50,11 +50,7 @@ use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_identity::tls::{CertificateWatch, Sessions};
 use rumormill_tcp_socket::{ProxyProtocol, tls::TlsSocket};
-use rumormill_transport_api::{
-    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
-    EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result,
-    Target, Transport, VerifiedDial, inventory,
-};
+use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result, Target, Transport, inventory};
 use rustls::ServerConfig;
 use tokio_rustls::{TlsConnector, TlsStream};
 
@@ -182,7 +178,7 @@ impl Transport for Tls {
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
-        let remedy = self.configs[0].tls.proves_nodes().then_some(VerifiedDial::USE_AUTHORITY);
+        let remedy = self.configs[0].tls.proves_nodes().then_some(AddrInfo::USE_AUTHORITY);
         let info = SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Tcp);
         Ok(info.with_unverified(remedy).with_mutual_tls(true))
     }

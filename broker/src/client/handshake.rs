@@ -4,12 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose};
-use rumormill_registry::{Error as RegistryError, Registry};
-use rumormill_transport_api::{
-    Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError,
-    Expect, Info, NodeId, PeerIdentity, Reader, Renewal, Target, Transport, VerifiedDial, Writer,
-    excerpt,
-};
+use rumormill_registry::{Error as RegistryError, Registry, VerifiedDial};
+use rumormill_transport_api::{Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError, Expect, Info, NodeId, PeerIdentity, Reader, Renewal, Target, Transport, Writer, excerpt};
 use tokio::time::timeout;
 
 use super::{

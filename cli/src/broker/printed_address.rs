@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use rumormill_host::config::Broker;
 use rumormill_identity::SecretKey;
-use rumormill_registry::Registry;
-use rumormill_transport_api::{Addr, Expect, NodeId, Options, Target, VerifiedDial};
+use rumormill_registry::{Registry, VerifiedDial};
+use rumormill_transport_api::{Addr, Expect, NodeId, Options, Target};
 
 /// Returns the address with the broker's id, if a client could not verify the broker without that.
 pub(crate) fn for_clients(

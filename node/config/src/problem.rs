@@ -2,7 +2,8 @@
 
 use std::fmt::{self, Display};
 
-use rumormill_transport_api::{hide_login, hide_password, hide_passwords};
+
+use rumormill_primitives::passwords::{hide_login, hide_password, hide_passwords};
 
 use super::{
     Origin,

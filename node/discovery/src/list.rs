@@ -1,7 +1,8 @@
 //! The text form of a list of candidates, which files and programs have.
 
 use encoding_rs::UTF_8;
-use rumormill_transport_api::{BareIpv6, NodeId, excerpt};
+use rumormill_primitives::BareIpv6;
+use rumormill_transport_api::{NodeId, excerpt};
 
 use crate::{Candidate, Error, MAX_CANDIDATES, Template};
 

@@ -6,8 +6,10 @@ mod histogram;
 mod log_limiter;
 mod rate;
 
+mod bare_ipv6;
 mod error_text;
 mod json_line;
+pub mod passwords;
 pub mod quantity;
 mod suggest;
 
@@ -21,6 +23,7 @@ pub mod sync;
 pub mod task;
 
 pub use backoff::backoff_delay;
+pub use bare_ipv6::BareIpv6;
 pub use error_text::with_causes;
 pub use histogram::Histogram;
 pub use json_line::json_line;

@@ -10,13 +10,15 @@ compile_error!(
 );
 
 mod congestion;
+mod dial_ports;
 mod narrow_path;
 mod sockets;
 mod udp_socket;
+mod write_each;
 
 pub use congestion::{CONGESTION, CongestionControl, congestion_control, transport_config};
-#[doc(hidden)]
+pub use dial_ports::Lease;
 pub use narrow_path::check_mtu;
 pub use sockets::{DialSockets, KernelBuffers, bind};
-#[doc(hidden)]
 pub use udp_socket::UdpSocket;
+pub use write_each::poll_write_each;

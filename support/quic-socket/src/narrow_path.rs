@@ -8,7 +8,6 @@ use std::{io, net::SocketAddr};
 pub(crate) const MIN_PACKET_LEN: usize = 1200;
 
 /// Fails if the system refuses to send the packets of a handshake to `remote`.
-#[doc(hidden)]
 pub fn check_mtu(remote: SocketAddr) -> io::Result<()> {
     let Some(mtu) = narrow_mtu(remote) else { return Ok(()) };
     let needed = min_mtu(remote);

@@ -11,12 +11,10 @@ use std::{
 };
 
 use quinn::Endpoint;
-use rumormill_transport_api::{
-    PathFault,
-    dial_ports::{DialPorts, Lease},
-    request_buffer_size,
-};
+use rumormill_transport_api::{PathFault, request_buffer_size};
 use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::dial_ports::{DialPorts, Lease};
 
 /// The sizes of a socket's buffers in bytes. `None` keeps the kernel's default.
 // Complete: a socket has two buffers.

@@ -24,7 +24,6 @@ use tokio::{io::Interest, time::Instant};
 use crate::narrow_path::{MIN_PACKET_LEN, min_mtu};
 
 /// A UDP socket for a QUIC endpoint, to which a packet that the system does not send is only a lost one.
-#[doc(hidden)]
 pub struct UdpSocket {
     io: tokio::net::UdpSocket,
     state: UdpSocketState,

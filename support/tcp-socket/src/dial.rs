@@ -26,7 +26,6 @@ pub async fn dial(to: &Addr, settings: Settings) -> Result<Connected> {
 
 /// Like [`dial`], and avoids a fault of the path if it can.
 // Not `async`, so that the dial is compiled once for all transports. The public future has to stay `Sync`.
-#[doc(hidden)]
 pub fn dial_around(
     to: &Addr,
     settings: Settings,

@@ -2,7 +2,6 @@
 //! path, and providing a certificate that browsers accept.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-#[doc(hidden)]
 pub mod http;
 mod origins;
 mod url_path;

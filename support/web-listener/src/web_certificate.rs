@@ -58,7 +58,6 @@ impl WebCertificate {
     }
 
     /// Reports the expiry of the certificate to `monitor`, until this is dropped.
-    #[doc(hidden)]
     #[must_use]
     pub fn monitored_by(self, monitor: &ExpiryMonitor) -> Self {
         monitor.add(&self.files);

@@ -10,14 +10,8 @@ mod writer;
 
 mod output;
 
-use std::{
-    io::{self, IoSlice},
-    num::NonZeroUsize,
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::num::NonZeroUsize;
 
-use tokio::io::AsyncWrite;
 
 pub use reader::FrameReader;
 pub use writer::FrameWriter;
@@ -58,27 +52,6 @@ impl Framing {
             buffer: buffer.and_then(NonZeroUsize::new).unwrap_or(self.buffer),
         })
     }
-}
-
-/// Implements `poll_write_vectored` for a stream that takes one slice at a time, as those of quinn do. The
-/// next slice is written as long as the stream takes them whole.
-#[doc(hidden)]
-pub fn poll_write_each<W: AsyncWrite>(
-    mut stream: Pin<&mut W>,
-    cx: &mut Context<'_>,
-    slices: &[IoSlice<'_>],
-) -> Poll<io::Result<usize>> {
-    let mut written = 0;
-    for slice in slices.iter().filter(|slice| !slice.is_empty()) {
-        match stream.as_mut().poll_write(cx, slice) {
-            Poll::Ready(Ok(taken)) if taken == slice.len() => written += taken,
-            Poll::Ready(Ok(taken)) => return Poll::Ready(Ok(written + taken)),
-            // The next call returns the error again.
-            Poll::Ready(Err(_)) | Poll::Pending if written > 0 => break,
-            unwritten => return unwritten,
-        }
-    }
-    Poll::Ready(Ok(written))
 }
 
 /// [`Framing`] in half the space, since with many conns their halves are in no cache when a message arrives.

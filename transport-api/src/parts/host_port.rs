@@ -6,11 +6,10 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use rumormill_primitives::passwords::hide_password;
+
 use super::name_lookup::look_up;
-use crate::{
-    Addr, AddrSyntax, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port,
-    canonical, excerpt, hide_password, race,
-};
+use crate::{Addr, AddrSyntax, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port, canonical, excerpt, race};
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
 ///

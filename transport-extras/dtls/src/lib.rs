@@ -68,10 +68,7 @@ pub use settings::{Settings, Version};
 use std::{fmt, sync::Arc, time::Duration};
 
 use rumormill_identity::tls::LiveDtlsCredentials;
-use rumormill_transport_api::{
-    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory,
-    IpProtocol, Result, Target, Transport, VerifiedDial, inventory,
-};
+use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, IpProtocol, Result, Target, Transport, inventory};
 
 /// Registers this crate under the scheme `dtls`.
 pub const FACTORY: Factory = Factory {
@@ -152,7 +149,7 @@ impl Transport for Dtls {
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {
         let proves_nodes = self.config.credentials.get().proves_nodes();
-        let remedy = proves_nodes.then_some(VerifiedDial::USE_AUTHORITY);
+        let remedy = proves_nodes.then_some(AddrInfo::USE_AUTHORITY);
         Ok(SYNTAX.describe(addr)?.with_ip_protocol(IpProtocol::Udp).with_unverified(remedy))
     }
 

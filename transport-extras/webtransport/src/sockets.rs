@@ -3,8 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_quic_socket::{KernelBuffers, UdpSocket, bind};
-use rumormill_transport_api::dial_ports::Lease;
+use rumormill_quic_socket::{KernelBuffers, UdpSocket, bind, Lease};
 
 /// The sockets that only dial.
 pub(crate) type DialSockets = rumormill_quic_socket::DialSockets<Endpoint>;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
-use rumormill_transport_api::poll_write_each;
+use rumormill_quic_socket::poll_write_each;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::session::{REQUEST_CANCELLED, Session, is_closed};

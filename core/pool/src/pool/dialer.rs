@@ -4,11 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use rand::rngs::SmallRng;
 use rumormill_primitives::sync::Mutex;
-use rumormill_registry::{Error as RegistryError, Registry};
-use rumormill_transport_api::{
-    AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport,
-    VerifiedDial,
-};
+use rumormill_registry::{Error as RegistryError, Registry, VerifiedDial};
+use rumormill_transport_api::{AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport};
 use tokio::time::{Instant, timeout};
 
 use crate::{connect::{checked_transport::CheckedTransport, local_faults::{FailedDial, LocalFaults}, open::open_conn}, pool::{error::Error, open_conn::OpenConn}, retry::{Retry, RetryBudget}, transport_stats::{DialFailure, Latency, TransportStats}};

@@ -282,7 +282,7 @@ pub(crate) const fn broker_socket() -> ValueParser<SocketAddr> {
         many: "IP addresses with or without ports",
         example: "127.0.0.1:4322",
         parse: |text| {
-            use rumormill_transport_api::BareIpv6;
+            use rumormill_primitives::BareIpv6;
 
             const PORT: u16 = 4322;
             match BareIpv6::parse(text, PORT) {

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, fmt::Display, time::Duration};
 
 use bytes::Bytes;
+use rumormill_primitives::passwords::hide_passwords;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{
     Response, StatusCode,
@@ -11,7 +12,6 @@ use hyper::{
     },
 };
 use memchr::memchr3_iter;
-use rumormill_transport_api::hide_passwords;
 use serde::Serialize;
 
 use crate::json::ErrorReply;

@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, fmt::Debug};
 
 use rumormill_endpoint::{ClassSnapshot, RecentRefusal, TransportSnapshot};
 use rumormill_node::member_lookup::member_ids;
-use rumormill_primitives::Histogram;
-use rumormill_transport_api::hide_passwords;
+use rumormill_primitives::{Histogram, passwords::hide_passwords};
 
 use super::members_json::{
     MemberReach, count_degraded, count_unreachable, fallbacks, member_status, own_addresses,

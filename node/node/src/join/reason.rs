@@ -1,9 +1,10 @@
 //! Why no node was joined at an address, and how that is put for the operator.
 
 use rumormill_endpoint::{Error, NoPeer};
+use rumormill_primitives::BareIpv6;
 use rumormill_gossip::JoinError;
 use rumormill_registry::Error as RegistryError;
-use rumormill_transport_api::{Addr, BareIpv6, Error as TransportError, HostPort, with_causes};
+use rumormill_transport_api::{Addr, Error as TransportError, HostPort, with_causes};
 
 /// Why no node was joined at an address.
 #[derive(Debug)]

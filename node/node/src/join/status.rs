@@ -11,8 +11,8 @@ use std::{
 
 use rumormill_endpoint::{Denied, Error, RefusalReason};
 use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
-use rumormill_primitives::{LogLimiter, sync::Mutex};
-use rumormill_transport_api::{Addr, NodeId, hide_passwords};
+use rumormill_primitives::{LogLimiter, sync::Mutex, passwords::hide_passwords};
+use rumormill_transport_api::{Addr, NodeId};
 use tokio::{sync::SetOnce, time::Instant};
 use tracing::{debug, info, warn};
 

@@ -13,13 +13,12 @@ use std::{
 };
 
 use rumormill_primitives::sync::Mutex;
+use rumormill_transport_api::PathFault;
 use tokio::time::Instant;
-
-use crate::PathFault;
 
 /// The sockets that only dial. Each is closed with its last [`Lease`], except for that of the latest dial.
 #[derive(Debug)]
-pub struct DialPorts<S> {
+pub(crate) struct DialPorts<S> {
     v4: Mutex<Family<S>>,
     v6: Mutex<Family<S>>,
 }
@@ -36,7 +35,7 @@ impl<S> DialPorts<S> {
     ///
     /// # Errors
     /// That of `open`, which is called if no socket fits for which `is_usable` holds.
-    pub fn lease(
+    pub(crate) fn lease(
         &self,
         remote: SocketAddr,
         fault: Option<PathFault>,
@@ -162,3 +161,6 @@ impl Flow {
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1500);
 /// A pair of ports that was unused for so long counts as new. The connection tracking of Linux has forgotten it.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(180);
+
+#[cfg(test)]
+mod tests;

@@ -2,11 +2,10 @@
 
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 
-use rumormill_transport_api::{
-    PathFault,
-    dial_ports::{DialPorts, Lease},
-};
+use rumormill_transport_api::PathFault;
 use tokio::time::advance;
+
+use super::{DialPorts, Lease};
 
 #[tokio::test(start_paused = true)]
 async fn rare_redials_of_many_peers_need_two_sockets() {

@@ -3,7 +3,7 @@
 //! Any host on the path can make a key, so encryption to an unknown key protects nothing. Nodes need
 //! no such rule, since they prove themselves in a handshake of their own.
 
-use crate::{
+use rumormill_transport_api::{
     AddrInfo, AnyConn, AnyTransport, Error, Expect, HostPort, PeerIdentity, Result, Target,
     Transport, canonical, unspecified_to_loopback,
 };
@@ -12,7 +12,6 @@ use crate::{
 ///
 /// The caller dials [`target`](Self::target), and passes the result to [`finish`](Self::finish).
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct VerifiedDial {
     target: Target,
     check: Check,
@@ -42,7 +41,7 @@ impl VerifiedDial {
         let info = info.filter(|_| target.expect == Expect::Any);
         let check = match info.as_ref().and_then(|info| Some((info, remote_host(&target, info)?))) {
             None => Check::Nothing,
-            Some((info, host)) => match info.unverified {
+            Some((info, host)) => match info.unverified() {
                 Some(remedy) => {
                     tracing::debug!(addr = %target.addr, "the server has to prove its name");
                     target.expect = Expect::Name(host.into());
@@ -80,14 +79,11 @@ impl VerifiedDial {
             (Check::OfProof, Ok(conn))
                 if matches!(conn.info.proof, Some(PeerIdentity::Node(_))) =>
             {
-                unverified(Self::USE_AUTHORITY, None)
+                unverified(AddrInfo::USE_AUTHORITY, None)
             }
             (_, dialled) => dialled,
         }
     }
-
-    /// The remedy of [`Error::Unverified`] for transports that take their authorities from the credentials.
-    pub const USE_AUTHORITY: &str = "give the registry credentials with an authority";
 }
 
 /// Returns the first host of an address that is neither a loopback address nor `localhost`. What a name

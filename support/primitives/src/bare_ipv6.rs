@@ -5,7 +5,6 @@ use std::net::{Ipv6Addr, SocketAddr};
 /// What such a text means. A template that writes `$IP:7946` makes `fd00::2:7946`, which is also an address.
 // Complete: the last group is a port, is none, or may be one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum BareIpv6 {
     /// An address whose last group is unlikely to be a port.
     Address(Ipv6Addr),
