@@ -302,7 +302,6 @@ impl Addr {
     }
 
     /// Marks a [resolved](Self::resolved_to) address whose IP address a dial policy has checked.
-    #[doc(hidden)]
     #[must_use]
     pub fn pinned(mut self) -> Self {
         if let Some(name) = self.extra.as_mut().and_then(|extra| extra.name.as_mut()) {

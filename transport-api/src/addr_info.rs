@@ -137,14 +137,14 @@ impl AddrInfo {
     /// The remedy for transports that take their authorities from the credentials.
     pub const USE_AUTHORITY: &str = "give the registry credentials with an authority";
 
-    /// Sets whether dials and listeners at the address use a node's mutual TLS, if it has that.
-    #[doc(hidden)]
+    /// Sets whether dials and listeners at the address use a node's mutual TLS, if it has that. They do if the
+    /// transport takes its configuration from `rumormill_identity::tls::Tls`. A node with `tls.required` uses no others.
     #[must_use]
     pub fn with_mutual_tls(self, supports_mutual_tls: bool) -> Self {
         Self { supports_mutual_tls, ..self }
     }
 
-    #[doc(hidden)]
+    /// Returns what was passed to [`with_mutual_tls`](Self::with_mutual_tls).
     pub fn supports_mutual_tls(&self) -> bool {
         self.supports_mutual_tls
     }

@@ -36,12 +36,12 @@ pub struct Info {
     /// which may have no listener.
     pub remote: Addr,
     /// The identity of the peer, if the transport verified it. It never rests on the peer's own
-    /// claim.
+    /// claim. [`AnyTransport`](crate::AnyTransport) fails a dial unless this is what [`Target::expect`] asks for.
     ///
     /// On a [`secure`](Caps::secure) conn, [`PeerIdentity::Node`] switches the encryption of an endpoint off, unless
     /// only the endpoint's key is [post-quantum](Caps::post_quantum).
     /// Report it only for the key of the peer's node, on a conn that is encrypted from end to end, and on
-    /// both of its sides.
+    /// both of its sides. If only the dialer verifies that key, and only on request, the conn must not be `secure`.
     pub proof: Option<PeerIdentity>,
     /// The capabilities of this conn. They never exceed the transport's
     /// [`caps`](crate::Transport::caps).
@@ -132,7 +132,6 @@ impl Target {
     ///
     /// # Errors
     /// [`Error::Option`] if it is no node id, or if the target expects another peer.
-    #[doc(hidden)]
     pub fn with_expected_of_addr(self) -> Result<Self> {
         let Some((addr, node)) = self.addr.split_expected()? else { return Ok(self) };
         let expect = Expect::Node(node);
@@ -142,11 +141,32 @@ impl Target {
         Ok(Self { addr, expect, ..self })
     }
 
+    /// Returns a dialled conn if its [proof](Info::proof) is what this target expects.
+    pub(crate) fn check<R, W>(&self, conn: Conn<R, W>) -> Result<Conn<R, W>> {
+        let Some(proof) = &conn.info.proof else { return self.refuse_expectation().map(|()| conn) };
+        let is_met = match (&self.expect, proof) {
+            (Expect::Any, _) => true,
+            // Only the transport knows what a wildcard stands for.
+            (Expect::Name(wanted), PeerIdentity::Name(name)) => {
+                wanted.contains('*') || wanted.eq_ignore_ascii_case(name)
+            }
+            (Expect::Node(wanted), PeerIdentity::Node(node)) => wanted == node,
+            (Expect::Uid(wanted), PeerIdentity::Process { uid, .. }) => wanted == uid,
+            _ => return self.refuse_expectation().map(|()| conn),
+        };
+        if is_met {
+            return Ok(conn);
+        }
+        tracing::debug!(addr = %self.addr, ?proof, "a transport has dialled another peer than is expected");
+        Err(Error::Unproven { addr: self.addr.clone(), problem: "it proved another identity".into() })
+    }
+
     /// Refuses every expectation but [`Expect::Any`], for transports that cannot verify identities.
     ///
+    /// [`AnyTransport`](crate::AnyTransport) refuses such a conn in any case. With this call, it is not even opened.
+    ///
     /// # Errors
-    /// [`Error::Unsupported`]. Ignoring the expectation instead would connect the caller to an
-    /// unverified peer.
+    /// [`Error::Unsupported`].
     pub fn refuse_expectation(&self) -> Result<()> {
         match self.expect {
             Expect::Any => Ok(()),

@@ -49,7 +49,6 @@ impl AnyTransport {
 
     /// Copies the option `path` behind the host, if only the transport knows that it is a part of the address.
     /// There, [`Addr::for_peers`] keeps it.
-    #[doc(hidden)]
     pub fn with_path_behind_host(&self, addr: &Addr) -> Option<Addr> {
         let option = addr.options().get("path").filter(|option| addr.path() != Some(option))?;
         let path = self.0.describe_addr(addr).ok()?.path.filter(|path| **path == *option)?;
@@ -233,7 +232,7 @@ impl<T: Transport> ErasedTransport for T {
     }
 
     fn dial<'a>(&'a self, target: &'a Target) -> BoxFuture<'a, AnyConn> {
-        Box::pin(async { Transport::dial(self, target).await.map(erase) })
+        Box::pin(async { target.check(Transport::dial(self, target).await?).map(erase) })
     }
 
     fn dial_with_request<'a>(
@@ -241,11 +240,11 @@ impl<T: Transport> ErasedTransport for T {
         target: &'a Target,
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn> {
-        Box::pin(async { Transport::dial_with_request(self, target, request).await.map(erase) })
+        Box::pin(async { target.check(Transport::dial_with_request(self, target, request).await?).map(erase) })
     }
 
     fn redial<'a>(&'a self, target: &'a Target, fault: PathFault) -> BoxFuture<'a, AnyConn> {
-        Box::pin(async move { Transport::redial(self, target, fault).await.map(erase) })
+        Box::pin(async move { target.check(Transport::redial(self, target, fault).await?).map(erase) })
     }
 
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, Box<dyn ErasedListener>> {

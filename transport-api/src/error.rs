@@ -241,7 +241,6 @@ impl Error {
     }
 
     /// Creates the error of a dial over IP from that of its connect, or of its look-up of the route.
-    #[doc(hidden)]
     pub fn of_dial(addr: &Addr, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::ConnectionRefused {
             return Self::no_listener(addr, source);

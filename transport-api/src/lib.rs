@@ -3,12 +3,12 @@
 //! A transport sends and receives whole messages. It implements four small traits and exports a
 //! [`Factory`], and the program then chooses it by name at run time. No other code depends on it.
 //!
-//! | trait | verbs |
-//! |---|---|
-//! | [`Transport`] | `dial`, `listen` (and `dial_with_request`, `caps`, `describe_addr`, `check_addr`, `check_files`) |
-//! | [`Listener`] | `accept` (and its `addr`) |
-//! | [`Reader`] | `recv` (and `recv_batch`) |
-//! | [`Writer`] | `send`, `close` |
+//! | trait | required methods | methods with a default |
+//! |---|---|---|
+//! | [`Transport`] | `dial`, `listen`, `caps` | `dial_with_request`, `redial`, `describe_addr`, `prefers_resolved_addrs`, `check_addr`, `check_files` |
+//! | [`Listener`] | `accept`, `addr` | |
+//! | [`Reader`] | `recv` | `recv_batch`, `runtime` |
+//! | [`Writer`] | `send`, `close` | `packet_range` |
 //!
 //! The rest of the contract is what these traits take and return:
 //!
@@ -19,6 +19,9 @@
 //! | messages | [`Batch`], [`ReceivedBatch`], [`Idempotent`] |
 //! | failures | [`Error`] |
 //! | choice at run time | [`Factory`], [`Context`], [`submit!`], [`AnyTransport`] |
+//!
+//! The crate has its own version, which changes only if the contract breaks. So a transport keeps working with later
+//! releases of rumormill.
 //!
 //! All other items are [helpers](#helpers), which a transport may use or ignore.
 //!
@@ -58,6 +61,7 @@
 //! | a transport that wraps another one | [`Wrapper`] |
 //! | messages over a byte stream | [`FrameReader`], [`FrameWriter`], [`Framing`] |
 //! | hosts and IP addresses | [`HostPort`], [`race`], [`IpNetwork`], [`canonical`], [`source_of`] |
+//! | settings and their options | [`option_table!`] |
 //! | socket options that a system may refuse | [`request_option`], [`request_buffer_size`] |
 //! | accepting within bounds | [`AcceptErrors`], [`Handshakes`], [`EventLoops`] |
 //! | a server for any transport | [`serve`], [`accept_next`] |
@@ -72,8 +76,8 @@
 //!    [`Reader`] and [`Writer`]. If your API is based on completions instead of readiness, run it
 //!    in its own task, and talk to that task over bounded channels. That satisfies rule 2.
 //! 2. Implement [`Transport`] and [`Listener`] with `async fn`s. Parse the address with
-//!    an [`AddrSyntax`] or with code of your own, refuse unsupported targets in `dial`
-//!    ([`Target::refuse_expectation`], [`Target::refuse_from`]), and convert [`Options`] to a
+//!    an [`AddrSyntax`] or with code of your own, call [`Target::refuse_from`] in `dial` unless you can
+//!    dial from a listener's socket, report a verified peer in [`Info::proof`], and convert [`Options`] to a
 //!    struct of settings once. If an address is not a `host:port` that this machine resolves,
 //!    implement [`Transport::describe_addr`].
 //! 3. Export a [`Factory`] as a `const`, and [`submit!`] it.
@@ -138,7 +142,6 @@
 //!     }
 //!
 //!     async fn dial(&self, target: &Target) -> Result<Conn<Self::Reader, Self::Writer>> {
-//!         target.refuse_expectation()?;
 //!         target.refuse_from()?;
 //!         target.addr.options().check(FACTORY.options)?;
 //!         let host_port = SYNTAX.parse(&target.addr, AddrUse::Dial)?;
@@ -239,7 +242,6 @@ pub use conn::{Conn, Expect, Info, PathFault, PeerIdentity, Renewal, Target};
 pub use erased::{AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter};
 pub use error::{Error, Result, excerpt};
 pub use factory::{Context, Counter, Counters, Credentials, Extensions, Factory};
-#[doc(hidden)]
 pub use local_fault::LocalFault;
 pub use node_id::NodeId;
 pub use options::{OptionSpec, Options};

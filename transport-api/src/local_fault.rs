@@ -5,7 +5,6 @@ use std::io;
 /// Why this host cannot send now. That says nothing about a peer, and is often soon over.
 // Complete: a host either may not use a path, or lacks the means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum LocalFault {
     /// A link is down, a route or an address is missing, or a rule of this host refuses the packet.
     NoRoute,

@@ -52,7 +52,6 @@ impl OptionSpec {
     }
 
     /// Returns the default if this is [`KEEPALIVE`](Self::KEEPALIVE).
-    #[doc(hidden)]
     pub fn default_keepalive(&self) -> Option<Duration> {
         let is_declared = *self == Self { default: self.default, ..Self::KEEPALIVE };
         parse_duration(self.default).filter(|_| is_declared)
@@ -88,7 +87,6 @@ impl Options {
     }
 
     /// Returns `key` as it was written, or unchanged if it is not set.
-    #[doc(hidden)]
     pub fn spelling<'a>(&self, key: &'a str) -> &'a str {
         other_spelling(key).filter(|other| self.0.contains_key(*other)).unwrap_or(key)
     }

@@ -4,7 +4,6 @@ pub(crate) mod host_port;
 pub(crate) mod ip;
 pub(crate) mod ip_network;
 mod name_lookup;
-#[doc(hidden)]
 pub mod option_table;
 pub mod race;
 pub(crate) mod tuning;

@@ -86,7 +86,8 @@ pub trait Transport: Send + Sync + 'static {
         request: Idempotent,
     ) -> impl Future<Output = Result<Conn<Self::Reader, Self::Writer>>> + Send {
         async move {
-            let mut conn = self.dial(target).await?;
+            // Another peer must not get the request.
+            let mut conn = target.check(self.dial(target).await?)?;
             conn.writer.send(&mut Batch::from_iter([request.into_bytes()])).await?;
             Ok(conn)
         }

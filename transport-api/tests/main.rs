@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod expectations;
 mod frame;
 mod handshakes;
 mod passwords;

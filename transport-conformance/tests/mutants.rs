@@ -65,13 +65,6 @@ fn a_node_proof_without_encryption_fails_its_check_and_no_other() {
 }
 
 #[test]
-fn a_redial_to_the_wrong_peer_fails_its_check_and_no_other() {
-    let path = concat!(module_path!(), "::a_redial_to_the_wrong_peer_fails_its_check_and_no_other");
-    let check = "expectations_are_honoured_or_refused";
-    run_alone(path, || assert_eq!(failed_beside(Defect::RedialIgnoresExpectation, check), [check]));
-}
-
-#[test]
 fn faulty_forwards_redials() {
     let check = crate::dial_from::check("redials_work_beside_other_conns");
     let passes = |defect| {

@@ -160,9 +160,9 @@ struct Handshake<'a> {
 
 impl Handshake<'_> {
     async fn exchange(mut self, addr: Addr) -> Result<Established, ConnectAttemptError> {
-        // If the transport proves node ids, it has proven this client's too. The broker needs no
+        // If a secure transport proves node ids, it has proven this client's too. The broker needs no
         // other proof.
-        let is_proven = matches!(self.info.proof, Some(PeerIdentity::Node(_)));
+        let is_proven = self.info.caps.secure && matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
         let node = key.map(|key| key.node()).or(self.member);
         let mut hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();

@@ -63,9 +63,9 @@ pub use dtls_credentials::DtlsCredentials;
 pub use ecdsa_certificate::EcdsaCertificate;
 #[doc(hidden)]
 pub use error::{
-    CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, alert_error, handshake_error, quic_alert,
-    quic_check_error,
+    CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, quic_alert, quic_check_error,
 };
+pub use error::{alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
 #[doc(hidden)]
 pub use live_dtls_credentials::LiveDtlsCredentials;
@@ -174,8 +174,7 @@ impl Tls {
         Ok(Self { client: client.into(), server: server.into(), trust, live, mutual: None, watch })
     }
 
-    /// Whether this is the [`MutualTls`] of a node.
-    #[doc(hidden)]
+    /// Whether this is the mutual TLS of a node, which its settings `tls.*` configure.
     pub fn is_mutual(&self) -> bool {
         self.mutual.is_some()
     }
@@ -188,7 +187,6 @@ impl Tls {
 
     /// Counts a failed handshake with the dialer at `from` if this side has refused its certificate. With
     /// mutual TLS, it also warns of the refusals of both sides.
-    #[doc(hidden)]
     pub fn log_refusal(&self, from: &Addr, error: &Error) {
         if matches!(error, Error::Unproven { .. }) {
             self.watch.count_refusal();
@@ -197,7 +195,6 @@ impl Tls {
     }
 
     /// Does the same for the error of a stream.
-    #[doc(hidden)]
     pub fn log_stream_refusal(&self, from: &Addr, error: &io::Error) {
         if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
             self.log_refusal(from, &handshake_error(from, error));

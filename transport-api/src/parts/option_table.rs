@@ -1,7 +1,6 @@
 //! One table for the options of a transport, and the parsers that its rows name.
 //!
-//! The text of a default is its only form: `Default` parses it, so the two cannot disagree. The module is
-//! for the transports of this project, and may change in any release.
+//! The text of a default is its only form: `Default` parses it, so the two cannot disagree.
 
 use std::{
     fmt::Display, num::NonZeroUsize, ops::RangeInclusive, path::PathBuf, str::FromStr,
@@ -45,7 +44,6 @@ use crate::{Error, OptionSpec, Options, Result};
 /// assert_eq!(Settings::OPTIONS[3].name, "nodelay");
 /// # Ok::<(), rumormill_transport_api::Error>(())
 /// ```
-#[doc(hidden)]
 #[macro_export]
 macro_rules! option_table {
     (

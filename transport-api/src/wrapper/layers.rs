@@ -37,7 +37,6 @@ macro_rules! wrapper_options {
 
 impl OptionSpec {
     /// Joins two lists, which have `N` options together.
-    #[doc(hidden)]
     pub const fn concat<const N: usize>(first: &[Self], second: &[Self]) -> [Self; N] {
         let mut all = [Self::new("", "", ""); N];
         let (start, end) = all.split_at_mut(first.len());
@@ -49,7 +48,6 @@ impl OptionSpec {
 
 impl Factory {
     /// Calls [`build`](Self::build). Also returns the options of this factory and of the transports that it wraps.
-    #[doc(hidden)]
     pub fn build_layers(&self, mut context: Context) -> (Result<AnyTransport>, Vec<OptionSpec>) {
         let options = Mutex::new(self.options.to_vec());
         context.extensions.insert(Build { factory: *self, options });

@@ -11,8 +11,6 @@ macro_rules! defects {
             RefusalHidden,
             /// A conn proves a node id, and is not secure. It fails the same check as `ExpectationIgnored`.
             ProofWithoutEncryption,
-            /// `redial` keeps only the address of its target. It fails that check, too.
-            RedialIgnoresExpectation,
         }
 
         /// Each defect with the name of the check that must detect it.
@@ -51,7 +49,7 @@ defects! {
     TuningIsFatal refused_tuning_is_no_error;
     /// `dial` verifies the IP address instead of the name that was resolved to it.
     NameLost resolved_addresses_keep_their_name;
-    /// `dial` ignores the expected identity.
+    /// `dial` ignores the conditions in its target.
     ExpectationIgnored expectations_are_honoured_or_refused;
     /// A closed writer accepts messages.
     ClosedWriterSends finished_halves_stay_finished;

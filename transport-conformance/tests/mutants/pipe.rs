@@ -196,9 +196,6 @@ impl Transport for Pipe {
         target: &Target,
         fault: PathFault,
     ) -> Result<Conn<PipeReader, PipeWriter>> {
-        if self.has(Defect::RedialIgnoresExpectation) {
-            return self.dial(&Target::new(target.addr.clone())).await;
-        }
         let conn = self.dial(target).await?;
         if self.has(Defect::RedialIsDead) && fault == PathFault::Stalled {
             let Info { local, remote, .. } = conn.info;

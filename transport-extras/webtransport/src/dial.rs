@@ -12,9 +12,7 @@ use rumormill_identity::{
     tls::{Tls, WatchGuard},
 };
 use rumormill_quic_socket::check_mtu;
-use rumormill_transport_api::{
-    Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race,
-};
+use rumormill_transport_api::{Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race, PeerIdentity};
 use tokio::time::timeout;
 use web_transport_proto::{ConnectRequest, ConnectResponse};
 
@@ -94,7 +92,10 @@ pub(crate) async fn dial(
             inner.counters.clone(),
             Peer::Program,
         );
-        conn.info.proof = proof;
+        conn.info.proof = proof.or_else(|| match &target.expect {
+            Expect::Name(name) => Some(PeerIdentity::Name(name.clone())),
+            _ => node.map(PeerIdentity::Node),
+        });
         conn.info.renewal = renewal;
         Ok(conn)
     };

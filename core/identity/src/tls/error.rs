@@ -10,7 +10,6 @@ use super::algorithms::SIGNATURES;
 use crate::Timestamp;
 
 /// Converts the error of a handshake with the listener at `addr`.
-#[doc(hidden)]
 pub fn handshake_error(addr: &Addr, error: &rustls::Error) -> Error {
     use rustls::Error as Tls;
     let unproven =
@@ -56,7 +55,6 @@ pub fn handshake_error(addr: &Addr, error: &rustls::Error) -> Error {
 }
 
 /// Converts the alert with which a peer ended the conn (RFC 8446, section 6.2).
-#[doc(hidden)]
 pub fn alert_error(alert: AlertDescription) -> Error {
     use AlertDescription as Alert;
     let refused = |problem: &str| Error::Refused { problem: problem.into() };
