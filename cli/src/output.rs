@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::{json_line, sync::Mutex, passwords::hide_passwords};
+use rumormill_primitives::{json_line, passwords::hide_passwords, sync::Mutex};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -35,7 +35,7 @@ mod catalog;
 mod error;
 mod verified_dial;
 
-#[doc(hidden)]
-pub use {catalog::Catalog, verified_dial::VerifiedDial};
 pub use error::{Error, Result};
 pub use registry::Registry;
+#[doc(hidden)]
+pub use {catalog::Catalog, verified_dial::VerifiedDial};

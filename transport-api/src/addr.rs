@@ -9,7 +9,7 @@ use std::{
 };
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use rumormill_primitives::passwords::{hide_login, has_split_password};
+use rumormill_primitives::passwords::{has_split_password, hide_login};
 
 use crate::{AddrSyntax, Error, NodeId, Options, Result, excerpt};
 

@@ -158,7 +158,10 @@ impl Target {
             return Ok(conn);
         }
         tracing::debug!(addr = %self.addr, ?proof, "a transport has dialled another peer than is expected");
-        Err(Error::Unproven { addr: self.addr.clone(), problem: "it proved another identity".into() })
+        Err(Error::Unproven {
+            addr: self.addr.clone(),
+            problem: "it proved another identity".into(),
+        })
     }
 
     /// Refuses every expectation but [`Expect::Any`], for transports that cannot verify identities.

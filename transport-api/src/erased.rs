@@ -240,11 +240,15 @@ impl<T: Transport> ErasedTransport for T {
         target: &'a Target,
         request: Idempotent,
     ) -> BoxFuture<'a, AnyConn> {
-        Box::pin(async { target.check(Transport::dial_with_request(self, target, request).await?).map(erase) })
+        Box::pin(async {
+            target.check(Transport::dial_with_request(self, target, request).await?).map(erase)
+        })
     }
 
     fn redial<'a>(&'a self, target: &'a Target, fault: PathFault) -> BoxFuture<'a, AnyConn> {
-        Box::pin(async move { target.check(Transport::redial(self, target, fault).await?).map(erase) })
+        Box::pin(
+            async move { target.check(Transport::redial(self, target, fault).await?).map(erase) },
+        )
     }
 
     fn listen<'a>(&'a self, addr: &'a Addr) -> BoxFuture<'a, Box<dyn ErasedListener>> {

@@ -9,7 +9,13 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::{nearest, quantity::{duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem}, passwords::hide_password};
+use rumormill_primitives::{
+    nearest,
+    passwords::hide_password,
+    quantity::{
+        duration_problem, format_duration, format_size, parse_duration, parse_size, size_problem,
+    },
+};
 
 use crate::{Error, Result, excerpt};
 

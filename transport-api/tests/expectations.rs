@@ -5,7 +5,7 @@ use std::future::pending;
 
 use bytes::Bytes;
 use rumormill_transport_api::{
-    Addr, Listener, AnyTransport, Batch, Caps, Conn, Error, Expect, Idempotent, Info, NodeId,
+    Addr, AnyTransport, Batch, Caps, Conn, Error, Expect, Idempotent, Info, Listener, NodeId,
     PathFault, PeerIdentity, Reader, Result, Target, Transport, Writer,
 };
 

@@ -44,9 +44,7 @@ fn an_address_is_refused_if_its_password_would_be_split() {
         "ws://a:1?b=c&proxy=http://bob:*@proxy&d=e",
         "ws://127.0.0.1:1?proxy=bob:*@proxy:3128",
     ] {
-        for password in
-            ["xk3?mq=9z&yw=7v", "xk3/?yw=7v&mq=9z", "xk3@7v?yw=&mq=9z", "?xk3=&mq=9z"]
-        {
+        for password in ["xk3?mq=9z&yw=7v", "xk3/?yw=7v&mq=9z", "xk3@7v?yw=&mq=9z", "?xk3=&mq=9z"] {
             let text = pattern.replace('*', password);
             let error = format!("{:?}", text.parse::<Addr>().expect_err(&text));
             for part in ["xk3", "mq", "9z", "yw", "7v"] {

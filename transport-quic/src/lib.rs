@@ -164,7 +164,11 @@ pub use streams::{ByteReader, ByteWriter};
 use std::{fmt, sync::Arc};
 
 use rumormill_identity::tls::{Sessions, Tls};
-use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory, FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport, inventory};
+use rumormill_transport_api::{
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Factory,
+    FrameReader, FrameWriter, Idempotent, IpProtocol, PathFault, Result, Target, Transport,
+    inventory,
+};
 
 use crate::{
     config::ClientConfigs, full_mtu_hosts::FullMtuHosts, settings::ExtraSettings, sockets::Sockets,

@@ -50,7 +50,11 @@ use std::{num::NonZeroUsize, sync::Arc};
 
 use rumormill_identity::tls::{CertificateWatch, Sessions};
 use rumormill_tcp_socket::{ProxyProtocol, tls::TlsSocket};
-use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials, EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result, Target, Transport, inventory};
+use rumormill_transport_api::{
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Conn, Context, Counters, Credentials,
+    EventLoop, EventLoops, Factory, FrameReader, FrameWriter, Info, IpProtocol, PathFault, Result,
+    Target, Transport, inventory,
+};
 use rustls::ServerConfig;
 use tokio_rustls::{TlsConnector, TlsStream};
 

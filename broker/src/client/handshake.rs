@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use rumormill_identity::{PublicKey, Purpose};
 use rumormill_registry::{Error as RegistryError, Registry, VerifiedDial};
-use rumormill_transport_api::{Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError, Expect, Info, NodeId, PeerIdentity, Reader, Renewal, Target, Transport, Writer, excerpt};
+use rumormill_transport_api::{
+    Addr, AnyConn, AnyReader, AnyTransport, AnyWriter, Batch, Delivery, Error as TransportError,
+    Expect, Info, NodeId, PeerIdentity, Reader, Renewal, Target, Transport, Writer, excerpt,
+};
 use tokio::time::timeout;
 
 use super::{
@@ -162,7 +165,8 @@ impl Handshake<'_> {
     async fn exchange(mut self, addr: Addr) -> Result<Established, ConnectAttemptError> {
         // If a secure transport proves node ids, it has proven this client's too. The broker needs no
         // other proof.
-        let is_proven = self.info.caps.secure && matches!(self.info.proof, Some(PeerIdentity::Node(_)));
+        let is_proven =
+            self.info.caps.secure && matches!(self.info.proof, Some(PeerIdentity::Node(_)));
         let key = self.config.key.as_ref().filter(|_| !is_proven);
         let node = key.map(|key| key.node()).or(self.member);
         let mut hello = Hello { nonce: rand::random(), node }.with_headers().with_pulls();

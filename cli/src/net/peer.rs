@@ -4,7 +4,10 @@ use std::{future::Future, time::Duration};
 
 use clap::ValueEnum;
 use rumormill_registry::{Registry, VerifiedDial};
-use rumormill_transport_api::{self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts, Transport, Writer, excerpt};
+use rumormill_transport_api::{
+    self as api, Addr, AnyConn, End, Expect, Info, NodeId, PeerIdentity, Reader, Target, Timeouts,
+    Transport, Writer, excerpt,
+};
 use tokio::{task::yield_now, time::timeout};
 
 use super::identity::{Identity, PrintNodeId};

@@ -8,12 +8,12 @@ use std::{
 };
 
 use rumormill_endpoint::MAX_NAME;
-use rumormill_primitives::BareIpv6;
 use rumormill_host::{
     Preset, Setup, SetupError, has_only_ipv6, has_only_ipv6_uplinks,
     tickets::{ParseError, StateDir},
 };
 use rumormill_identity::SecretKey;
+use rumormill_primitives::BareIpv6;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 

@@ -6,7 +6,12 @@ use bytes::Bytes;
 use rumormill_pool::{DialPolicy, Retry};
 use rumormill_transport_api::Timeouts;
 
-use crate::{admission::Admission, clock::Clock, limits::queue::{OVERHEAD, QueueLimits}, pool};
+use crate::{
+    admission::Admission,
+    clock::Clock,
+    limits::queue::{OVERHEAD, QueueLimits},
+    pool,
+};
 
 /// The configuration of an endpoint.
 ///

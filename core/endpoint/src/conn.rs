@@ -26,7 +26,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_pool::{internal::{Permit, Opened}, ConnFailure};
+use rumormill_pool::{
+    ConnFailure,
+    internal::{Opened, Permit},
+};
 use rumormill_transport_api::{AnyReader, AnyWriter, End};
 use tokio::{
     runtime::Handle,
@@ -34,7 +37,28 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use crate::{conn::{context::{CloseReason, ConnContext}, input_limiter::InputLimiter, write_loop::WriteLoop}, frame::Lane, handshake::Established, limits::accept::{AcceptPermit, Place}, link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part}, peer::{conns::{ConnRole, Declined}, dialer::{DialEvent, DialReason}, retransmits::Holder, route::health::Failure, unsent::GiveUp, watch::StreamEnd}, session::RENEWAL_INTERVAL, shared::{headroom::Origin, inner::EndpointInner}, stats::Rejected};
+use crate::{
+    conn::{
+        context::{CloseReason, ConnContext},
+        input_limiter::InputLimiter,
+        write_loop::WriteLoop,
+    },
+    frame::Lane,
+    handshake::Established,
+    limits::accept::{AcceptPermit, Place},
+    link::{Link, OPEN, Scope, sent_frames::AckTimeouts, wakeups::Part},
+    peer::{
+        conns::{ConnRole, Declined},
+        dialer::{DialEvent, DialReason},
+        retransmits::Holder,
+        route::health::Failure,
+        unsent::GiveUp,
+        watch::StreamEnd,
+    },
+    session::RENEWAL_INTERVAL,
+    shared::{headroom::Origin, inner::EndpointInner},
+    stats::Rejected,
+};
 
 /// Runs a conn whose dialer has confirmed its handshake in `lane`, until it ends.
 pub(crate) async fn run_connection(

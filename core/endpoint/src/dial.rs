@@ -8,12 +8,30 @@ mod name;
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_pool::{
+    DialDenied, Retry,
+    internal::{
+        ATTEMPT_DELAY, CheckedTransport, FailedDial, Latency, LimitReached, Race, open_conn, repeat,
+    },
+};
 use rumormill_primitives::task::BoxFuture;
-use rumormill_pool::{internal::{CheckedTransport, FailedDial, open_conn, ATTEMPT_DELAY, Race, LimitReached, repeat, Latency}, DialDenied, Retry};
 use rumormill_transport_api::{Addr, End, Error as TransportError, Expect, Target, Transport};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{error::{Error, NoPeer, dial::{dial_problem, dial_failure}}, frame::Lane, handshake::{self, Established, conn::HandshakeConn, goal::Goal}, peer::{Peer, conns::ConnRole, route::health::{DialPlan, Failure}}, shared::inner::EndpointInner};
+use crate::{
+    error::{
+        Error, NoPeer,
+        dial::{dial_failure, dial_problem},
+    },
+    frame::Lane,
+    handshake::{self, Established, conn::HandshakeConn, goal::Goal},
+    peer::{
+        Peer,
+        conns::ConnRole,
+        route::health::{DialPlan, Failure},
+    },
+    shared::inner::EndpointInner,
+};
 
 impl EndpointInner {
     /// Checks whether an advertised address may be dialled. An address whose transport is unusable

@@ -32,8 +32,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_pool::{internal::{saturating_add, unless_overtaken, problem}, DialDenied, Pool, Retry};
 use rumormill_identity::{Purpose, SIGNATURE_LEN, SecretKey};
+use rumormill_pool::{
+    DialDenied, Pool, Retry,
+    internal::{problem, saturating_add, unless_overtaken},
+};
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, Delivery, IpProtocol, Listener, NodeId, Timeouts, Transport};
 use tokio::{
@@ -41,7 +44,21 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{accept::accept_conns, admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal}, clock::Clock, config::{Config, Signing}, conn::{in_use::InUse, run_connection}, dial::connector::run_connector, error::Error, frame::{Class, Lane}, handshake::Established, inbox::{self, Inbox}, peer::{MAX_EXCLUDED, Peer, status::PeerStatus, unsent::GiveUp, verdict::RouteVerdict}, shared::inner::{EndpointInner, Event}, stats::{Dropped, EndpointCounters, Snapshot}};
+use crate::{
+    accept::accept_conns,
+    admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
+    clock::Clock,
+    config::{Config, Signing},
+    conn::{in_use::InUse, run_connection},
+    dial::connector::run_connector,
+    error::Error,
+    frame::{Class, Lane},
+    handshake::Established,
+    inbox::{self, Inbox},
+    peer::{MAX_EXCLUDED, Peer, status::PeerStatus, unsent::GiveUp, verdict::RouteVerdict},
+    shared::inner::{EndpointInner, Event},
+    stats::{Dropped, EndpointCounters, Snapshot},
+};
 
 /// A node's endpoint: it knows peers, keeps conns to them over any transport, and exchanges encrypted
 /// messages that cannot be replayed.

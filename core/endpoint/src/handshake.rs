@@ -25,12 +25,28 @@ pub(crate) mod trial;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_pool::internal::{begin_confirming, Permit};
 use rumormill_identity::SIGNATURE_LEN;
+use rumormill_pool::internal::{Permit, begin_confirming};
 use rumormill_transport_api::{Addr, AnyReader, AnyWriter, Info, NodeId, PeerIdentity, Writer};
 use tokio::time::{Duration, Instant};
 
-use crate::{admission::{RulesVersion, turns::Turn}, features::Features, frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE}, handshake::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected}, handshake_message::{Nonce, PeerClaims, offer::{ChannelId, Offer}}, limits::accept::AcceptPermit, link::{Link, Scope}, peer::{Peer, id::PeerId, session::Session}, seal::NodeSession, session::{Sequence, SessionKey}, shared::inner::{EndpointInner, Event}, stats::Rejected};
+use crate::{
+    admission::{RulesVersion, turns::Turn},
+    features::Features,
+    frame::{Frame, HEAD, Kind, Lane, PAYLOAD_HEAD, Payload, piece::MAX_SHORT_MESSAGE},
+    handshake::conn::{HandshakeConn, HandshakeError, HandshakeResult, rejected},
+    handshake_message::{
+        Nonce, PeerClaims,
+        offer::{ChannelId, Offer},
+    },
+    limits::accept::AcceptPermit,
+    link::{Link, Scope},
+    peer::{Peer, id::PeerId, session::Session},
+    seal::NodeSession,
+    session::{Sequence, SessionKey},
+    shared::inner::{EndpointInner, Event},
+    stats::Rejected,
+};
 
 pub use crate::handshake_message as message;
 pub(crate) use initiator::initiate;

@@ -23,7 +23,21 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{frame::{Class, message_batch::{Message, MessageBatch, MessageRef}}, inbox::{overflow::{Overflow, Reservation}, waiters::{Space, Waiter, Waiters}}, limits::{accept::Place, queue::{OVERHEAD, QueueLimits}}, stats::EndpointCounters};
+use crate::{
+    frame::{
+        Class,
+        message_batch::{Message, MessageBatch, MessageRef},
+    },
+    inbox::{
+        overflow::{Overflow, Reservation},
+        waiters::{Space, Waiter, Waiters},
+    },
+    limits::{
+        accept::Place,
+        queue::{OVERHEAD, QueueLimits},
+    },
+    stats::EndpointCounters,
+};
 
 /// The received messages of one class.
 ///

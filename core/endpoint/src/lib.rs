@@ -145,15 +145,14 @@ pub use peer::{
 };
 #[doc(hidden)]
 pub use restraint::Restraint;
+pub use rumormill_pool::{
+    self as pool, ConnFailure, DialDenied, DialFailure, DialPolicy, Jitter, Pool, PooledConn,
+    Retry, RetryBudget, TransportSnapshot,
+};
 #[doc(inline)]
 pub use rumormill_primitives::Histogram;
-pub use rumormill_pool::{
-    self as pool, ConnFailure, DialDenied, DialFailure, DialPolicy, Jitter, Pool, PooledConn, Retry, RetryBudget, TransportSnapshot,
-};
 pub use rumormill_transport_api::{IpNetwork, IpNetworkError};
 #[doc(inline)]
 pub use seal::Cluster;
 pub use shared::{address_table::UnreachableAddr, inner::Event};
-pub use stats::{
-    ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot,
-};
+pub use stats::{ClassSnapshot, Dropped, LinksSnapshot, Rejected, Snapshot};

@@ -23,7 +23,14 @@ use rumormill_primitives::sync::{Mutex, MutexGuard};
 use rumormill_transport_api::{Addr, Caps, Delivery, HostPort, Info, NodeId};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{frame::Lane, link::{lanes::{AtomicLanes, Lanes}, state::ConnState, wakeups::Wakeups}};
+use crate::{
+    frame::Lane,
+    link::{
+        lanes::{AtomicLanes, Lanes},
+        state::ConnState,
+        wakeups::Wakeups,
+    },
+};
 
 /// The shared handle of a conn to a peer: what is known of it from the start, its flags, and its state.
 #[derive(Debug)]

@@ -27,7 +27,18 @@ use rumormill_primitives::{
 use rumormill_transport_api::{Info, NodeId};
 use tokio::sync::broadcast;
 
-use crate::{config::Config, flow::GossipFlows, frame::Class, handshake_message::{CookieKey, HandshakeMessage, Hello}, inbox::{self, NamedReceiver}, peer::{Peer, lost_replies::LostReplies, route::stall_warning::Outages}, restraint::Restraint, shared::dial_requests::DialRequests, stats::EndpointCounters, tasks::Tasks};
+use crate::{
+    config::Config,
+    flow::GossipFlows,
+    frame::Class,
+    handshake_message::{CookieKey, HandshakeMessage, Hello},
+    inbox::{self, NamedReceiver},
+    peer::{Peer, lost_replies::LostReplies, route::stall_warning::Outages},
+    restraint::Restraint,
+    shared::dial_requests::DialRequests,
+    stats::EndpointCounters,
+    tasks::Tasks,
+};
 
 /// All that the path of a frame needs of its endpoint. It knows no other peer, no admission and no transport.
 pub(crate) struct Shared {

@@ -1,8 +1,8 @@
 //! The counters of an endpoint. Every message and frame that is sent, dropped or refused is
 //! counted.
 
-use rumormill_transport_api::Counter;
 use rumormill_pool::{TransportSnapshot, internal::TransportStats};
+use rumormill_transport_api::Counter;
 
 use crate::frame::Class;
 

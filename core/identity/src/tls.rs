@@ -62,9 +62,7 @@ pub use dtls_credentials::DtlsCredentials;
 #[doc(hidden)]
 pub use ecdsa_certificate::EcdsaCertificate;
 #[doc(hidden)]
-pub use error::{
-    CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, quic_alert, quic_check_error,
-};
+pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, quic_alert, quic_check_error};
 pub use error::{alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
 #[doc(hidden)]

@@ -22,7 +22,6 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-
 /// Limits the open conns of a node: the links of its endpoint and the conns of its pool together.
 ///
 /// Each open conn holds a [`Permit`]; if none is left, tasks wait in order. An idle conn of the

@@ -27,7 +27,16 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{conn_limiter::ConnLimiter, pool::{dialer::Dialer, inner::{Dial, PoolInner, deadline_after}, pooled_conn::RequestFailure}, retry::Retry, transport_stats::{TransportSnapshot, TransportStats}};
+use crate::{
+    conn_limiter::ConnLimiter,
+    pool::{
+        dialer::Dialer,
+        inner::{Dial, PoolInner, deadline_after},
+        pooled_conn::RequestFailure,
+    },
+    retry::Retry,
+    transport_stats::{TransportSnapshot, TransportStats},
+};
 
 /// A pool of conns for requests and replies. Clones share the same pool.
 ///

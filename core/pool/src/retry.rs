@@ -248,7 +248,7 @@ const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 #[cfg(test)]
 mod tests {
-    use rand::{SeedableRng};
+    use rand::SeedableRng;
 
     use super::*;
 

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use rumormill_primitives::{Histogram, sync::Mutex};
 use rumormill_transport_api::{Counter, Error as TransportError};
 
-
 /// The live counters of all transports. The set of transports is fixed at the start. Clones share
 /// the counters.
 #[derive(Clone, Debug, Default)]

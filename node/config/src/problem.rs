@@ -2,7 +2,6 @@
 
 use std::fmt::{self, Display};
 
-
 use rumormill_primitives::passwords::{hide_login, hide_password, hide_passwords};
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Display, Write};
 
-use rumormill_transport_api::excerpt;
 use rumormill_primitives::passwords::hide_password;
+use rumormill_transport_api::excerpt;
 use toml::{
     Spanned,
     de::{DeInteger, DeValue},

@@ -18,7 +18,7 @@ use rumormill_discovery::{
     AnySource, Candidate, Context, Error, Factory, OptionSpec, SCHEME, Source, Template, excerpt,
     submit,
 };
-use rumormill_primitives::{sync::Mutex, BareIpv6};
+use rumormill_primitives::{BareIpv6, sync::Mutex};
 use simple_dns::{Name, TYPE};
 use tokio::{task::JoinSet, time::timeout};
 

@@ -12,7 +12,6 @@ mod output;
 
 use std::num::NonZeroUsize;
 
-
 pub use reader::FrameReader;
 pub use writer::FrameWriter;
 

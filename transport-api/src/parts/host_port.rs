@@ -9,7 +9,10 @@ use std::{
 use rumormill_primitives::passwords::hide_password;
 
 use super::name_lookup::look_up;
-use crate::{Addr, AddrSyntax, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port, canonical, excerpt, race};
+use crate::{
+    Addr, AddrSyntax, AddrUse, Error, Result, addr::looks_like_ipv6, addr_syntax::lacks_port,
+    canonical, excerpt, race,
+};
 
 /// The `host:port` in the rest of an address: a literal IP address or a name to resolve.
 ///

@@ -68,7 +68,10 @@ pub use settings::{Settings, Version};
 use std::{fmt, sync::Arc, time::Duration};
 
 use rumormill_identity::tls::LiveDtlsCredentials;
-use rumormill_transport_api::{Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory, IpProtocol, Result, Target, Transport, inventory};
+use rumormill_transport_api::{
+    Addr, AddrInfo, AddrSyntax, AddrUse, AnyTransport, Caps, Context, Counters, Error, Factory,
+    IpProtocol, Result, Target, Transport, inventory,
+};
 
 /// Registers this crate under the scheme `dtls`.
 pub const FACTORY: Factory = Factory {

@@ -12,7 +12,9 @@ use rumormill_identity::{
     tls::{Tls, WatchGuard},
 };
 use rumormill_quic_socket::check_mtu;
-use rumormill_transport_api::{Addr, AddrUse, Error, Expect, HostPort, PathFault, Result, Target, race::race, PeerIdentity};
+use rumormill_transport_api::{
+    Addr, AddrUse, Error, Expect, HostPort, PathFault, PeerIdentity, Result, Target, race::race,
+};
 use tokio::time::timeout;
 use web_transport_proto::{ConnectRequest, ConnectResponse};
 

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
-use rumormill_quic_socket::{KernelBuffers, UdpSocket, bind, Lease};
+use rumormill_quic_socket::{KernelBuffers, Lease, UdpSocket, bind};
 
 /// The sockets that only dial.
 pub(crate) type DialSockets = rumormill_quic_socket::DialSockets<Endpoint>;

@@ -2,12 +2,24 @@
 
 use std::sync::{Arc, Once, Weak};
 
-use rumormill_primitives::sync::Mutex;
 use rumormill_pool::{ConnFailure, internal::TransportCounters};
+use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::{Addr, AnyWriter, Delivery, Info, PeerIdentity, Writer};
 use tokio::{runtime::Handle, time::Instant};
 
-use crate::{config::Signing, conn::{coop::FrameCost, read_ahead::Acked}, features::Features, frame::Lane, handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer}, inbox::overflow::Reservation, link::{Link, packet_size::PacketSize, sent_frames::AckTimeouts}, peer::{Peer, retransmits::Holder, session::Session}, seal::Require, session::{Sequence, SessionKey}, shared::Shared};
+use crate::{
+    config::Signing,
+    conn::{coop::FrameCost, read_ahead::Acked},
+    features::Features,
+    frame::Lane,
+    handshake_message::{MAX_HANDSHAKE_MESSAGE, offer::Offer},
+    inbox::overflow::Reservation,
+    link::{Link, packet_size::PacketSize, sent_frames::AckTimeouts},
+    peer::{Peer, retransmits::Holder, session::Session},
+    seal::Require,
+    session::{Sequence, SessionKey},
+    shared::Shared,
+};
 
 /// What does not change while a conn runs. Its loops share it, and so do the senders that flush it.
 pub(crate) struct ConnContext {

@@ -11,7 +11,19 @@ use bytes::{Buf, Bytes};
 use rumormill_pool::internal::Latency;
 use tokio::time::{Instant, timeout};
 
-use crate::{conn::context::ConnContext, error::RequestError, flow::SIGNALS, frame::{Class, INBOX_CANCEL, INBOX_CHECK, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE, NAMED_REQUEST, NO_INBOX, Payload, REPLY_DROPPED, message_batch::MessageBatch, piece::Piece}, inbox::reassembly::Reassembled, opened_frame::OpenedFrame, peer::RequestOutcome, stats::Rejected};
+use crate::{
+    conn::context::ConnContext,
+    error::RequestError,
+    flow::SIGNALS,
+    frame::{
+        Class, INBOX_CANCEL, INBOX_CHECK, INBOX_PAUSE, INBOX_RESUME, Kind, Lane, NAMED_MESSAGE,
+        NAMED_REQUEST, NO_INBOX, Payload, REPLY_DROPPED, message_batch::MessageBatch, piece::Piece,
+    },
+    inbox::reassembly::Reassembled,
+    opened_frame::OpenedFrame,
+    peer::RequestOutcome,
+    stats::Rejected,
+};
 
 impl ConnContext {
     /// Whether a piece must not be acked, since its message cannot be completed.

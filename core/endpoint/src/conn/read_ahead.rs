@@ -17,7 +17,14 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::{conn::context::ConnContext, frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane, message_batch::MessageBatch}, inbox::{Room, SLOW_INTERVAL, Undelivered, overflow::Reservation}, limits::accept::Place, peer::{Peer, pause::PAUSE_TIMEOUT}, shared::Shared};
+use crate::{
+    conn::context::ConnContext,
+    frame::{Class, INBOX_PAUSE, INBOX_RESUME, Lane, message_batch::MessageBatch},
+    inbox::{Room, SLOW_INTERVAL, Undelivered, overflow::Reservation},
+    limits::accept::Place,
+    peer::{Peer, pause::PAUSE_TIMEOUT},
+    shared::Shared,
+};
 
 impl ConnContext {
     /// Puts messages into their inbox or into the backlog. Bulk messages wait until either has room.

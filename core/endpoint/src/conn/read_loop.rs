@@ -14,7 +14,22 @@ use rumormill_primitives::long_buffers;
 use rumormill_transport_api::{AnyReader, Error as TransportError, Reader};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{ack::{AckUrgency, AnyAck}, conn::{context::{CloseReason, ConnContext}, coop::CoopBudget, input_limiter::InputLimiter}, frame::{Frame, Lane, partial_frames::PartialFrames, piece::MAX_SHORT_MESSAGE}, handshake_message::{HandshakeMessage, StatelessReset}, link::{ABORTED, OPEN, state::ConnState}, opened_frame::OpenedFrame, peer::conns::ConnRole, seal::OpenError, session::{CachedKey, EncryptedHead, Sequence, exchange}, stats::Rejected};
+use crate::{
+    ack::{AckUrgency, AnyAck},
+    conn::{
+        context::{CloseReason, ConnContext},
+        coop::CoopBudget,
+        input_limiter::InputLimiter,
+    },
+    frame::{Frame, Lane, partial_frames::PartialFrames, piece::MAX_SHORT_MESSAGE},
+    handshake_message::{HandshakeMessage, StatelessReset},
+    link::{ABORTED, OPEN, state::ConnState},
+    opened_frame::OpenedFrame,
+    peer::conns::ConnRole,
+    seal::OpenError,
+    session::{CachedKey, EncryptedHead, Sequence, exchange},
+    stats::Rejected,
+};
 
 /// Tells from the wake-ups of a reader that bytes arrive, although no frame is complete.
 ///

@@ -18,7 +18,22 @@ use rumormill_pool::internal::Direction;
 use rumormill_transport_api::{Caps, Delivery, Writer};
 use tokio::time::Instant;
 
-use crate::{conn::context::ConnContext, error::TransferError, flow::receipt::Receipt, frame::{Class, HEAD, Kind, Lane, MESSAGE_HEAD, encoded_payloads::EncodedPayloads, piece::SentPiece}, link::{ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope, sent_frames::{NextAction, SentFrame}, state::{ConnState, Write}, unflushed::MAX_FLUSHED_BYTES}, peer::{conns::ConnRole, dialer::DialReason}, session::SessionKey};
+use crate::{
+    conn::context::ConnContext,
+    error::TransferError,
+    flow::receipt::Receipt,
+    frame::{
+        Class, HEAD, Kind, Lane, MESSAGE_HEAD, encoded_payloads::EncodedPayloads, piece::SentPiece,
+    },
+    link::{
+        ABORTED, DRAINING, Flush, FlushIf, OPEN, Scope,
+        sent_frames::{NextAction, SentFrame},
+        state::{ConnState, Write},
+        unflushed::MAX_FLUSHED_BYTES,
+    },
+    peer::{conns::ConnRole, dialer::DialReason},
+    session::SessionKey,
+};
 
 /// Makes one batch of frames.
 pub(super) struct FrameSender<'a> {

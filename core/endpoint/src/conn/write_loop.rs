@@ -12,15 +12,29 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::long_buffers;
 use rumormill_pool::ConnFailure;
+use rumormill_primitives::long_buffers;
 use rumormill_transport_api::{AnyWriter, Batch, Writer};
 use tokio::{
     task::yield_now,
     time::{Instant, Sleep, sleep_until, timeout, timeout_at},
 };
 
-use crate::{conn::{context::{CloseReason, ConnContext}, coop::CoopBudget, sender::FrameSender}, frame::Lane, link::{ABORTED, DRAINING, OPEN, sent_frames::NextAction, state::{ConnState, Write}}, peer::{conns::ConnRole, dialer::DialEvent, unsent::GiveUp}, stats::Dropped};
+use crate::{
+    conn::{
+        context::{CloseReason, ConnContext},
+        coop::CoopBudget,
+        sender::FrameSender,
+    },
+    frame::Lane,
+    link::{
+        ABORTED, DRAINING, OPEN,
+        sent_frames::NextAction,
+        state::{ConnState, Write},
+    },
+    peer::{conns::ConnRole, dialer::DialEvent, unsent::GiveUp},
+    stats::Dropped,
+};
 
 /// The write loop of a conn. Dropping it drops the writer, so no sender flushes the conn afterwards.
 pub(crate) struct WriteLoop<'a> {

@@ -2,13 +2,19 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc};
 
-use rumormill_primitives::task::BoxFuture;
 use rumormill_pool::internal::Race;
+use rumormill_primitives::task::BoxFuture;
 use rumormill_transport_api::{Addr, HostPort, Transport, race};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 
-use crate::{error::NoPeer, frame::Lane, link::Link, peer::{Peer, conns::ConnRole}, shared::inner::EndpointInner};
+use crate::{
+    error::NoPeer,
+    frame::Lane,
+    link::Link,
+    peer::{Peer, conns::ConnRole},
+    shared::inner::EndpointInner,
+};
 
 impl EndpointInner {
     /// Returns the addresses that a host name stands for; `None` for any other address, or if the look-up fails.

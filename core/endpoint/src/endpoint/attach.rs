@@ -2,12 +2,22 @@
 
 use std::sync::Arc;
 
+use rumormill_pool::internal::{LimitReached, saturating_add};
 use rumormill_primitives::task::BoxFuture;
-use rumormill_pool::internal::{saturating_add, LimitReached};
 use rumormill_transport_api::{Addr, AnyConn, NodeId};
 use tokio::time::Instant;
 
-use crate::{conn::run_connection, endpoint::Endpoint, error::Error, features::Features, frame::Lane, handshake::{self, Established, conn::HandshakeConn}, link::Scope, peer::conns::ConnRole, shared::inner::EndpointInner};
+use crate::{
+    conn::run_connection,
+    endpoint::Endpoint,
+    error::Error,
+    features::Features,
+    frame::Lane,
+    handshake::{self, Established, conn::HandshakeConn},
+    link::Scope,
+    peer::conns::ConnRole,
+    shared::inner::EndpointInner,
+};
 
 /// For the relays of gossip.
 #[doc(hidden)]

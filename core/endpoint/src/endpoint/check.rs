@@ -2,11 +2,17 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
 use rumormill_pool::internal::Race;
+use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, Target, Transport};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{endpoint::Endpoint, error::Error, link::{Link, Scope}, peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd}, shared::inner::EndpointInner};
+use crate::{
+    endpoint::Endpoint,
+    error::Error,
+    link::{Link, Scope},
+    peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd},
+    shared::inner::EndpointInner,
+};
 
 /// The result of [`Endpoint::check_peer_with`].
 // Complete: a peer answers, refuses, or does neither.

@@ -11,7 +11,18 @@ use rumormill_pool::internal::saturating_add;
 use rumormill_transport_api::{Delivery, NodeId};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{endpoint::Endpoint, error::{RequestError, SendError}, flow::Flow, frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED, message_batch::Message}, link::sent_frames::AckTimeouts, peer::{Peer, requests::{Attempt, OutcomeReceiver, Progress}}, shared::inner::EndpointInner};
+use crate::{
+    endpoint::Endpoint,
+    error::{RequestError, SendError},
+    flow::Flow,
+    frame::{Class, INBOX_CANCEL, Kind, Lane, Payload, REPLY_DROPPED, message_batch::Message},
+    link::sent_frames::AckTimeouts,
+    peer::{
+        Peer,
+        requests::{Attempt, OutcomeReceiver, Progress},
+    },
+    shared::inner::EndpointInner,
+};
 
 /// Requests and replies.
 impl Endpoint {

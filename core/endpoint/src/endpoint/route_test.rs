@@ -7,14 +7,24 @@ mod conns;
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_pool::internal::{ATTEMPT_DELAY, Race, host, open_conn, open_new_flow};
 use rumormill_primitives::task::BoxFuture;
-use rumormill_pool::internal::{host, open_conn, open_new_flow, ATTEMPT_DELAY, Race};
 use rumormill_transport_api::{Addr, NodeId, Target};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use self::conns::OwnConn;
-use crate::{endpoint::Endpoint, error::{Error, NoPeer, dial::dial_problem}, handshake::{conn::HandshakeConn, datagram_probes::{FURTHER_TRIALS, Loss, Probes}, trial::{self, Trial}}, link::Link, shared::inner::EndpointInner};
+use crate::{
+    endpoint::Endpoint,
+    error::{Error, NoPeer, dial::dial_problem},
+    handshake::{
+        conn::HandshakeConn,
+        datagram_probes::{FURTHER_TRIALS, Loss, Probes},
+        trial::{self, Trial},
+    },
+    link::Link,
+    shared::inner::EndpointInner,
+};
 
 /// How far the test of a route has come.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use rumormill_pool::{DialFailure, internal::problem};
 use rumormill_registry::Error as RegistryError;
-use rumormill_pool::{internal::problem, DialFailure};
 use rumormill_transport_api::{Error as TransportError, with_causes};
 
 use crate::{

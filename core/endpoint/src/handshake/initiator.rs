@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rumormill_pool::internal::{Permit, begin_confirming};
 use rumormill_transport_api::{Addr, Delivery};
-use rumormill_pool::internal::{begin_confirming, Permit};
 use tokio::{
     sync::MutexGuard,
     time::{Instant, timeout, timeout_at},
@@ -15,7 +15,22 @@ use super::{
     conn::{Claimed, HandshakeConn, HandshakeError, HandshakeResult, ListenerReply, rejected},
     is_confirmed, offer_in,
 };
-use crate::{admission::refusal::RefusalReason, error::{Error, NoPeer}, frame::{Frame, Lane}, handshake_message::{HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce, offer::{Offer, ask_for_offer}}, peer::{Peer, conns::ConnRole, dialer::DialEvent, session::Session}, session::{Sequence, SessionKey, exchange::{DialerExchange, KeyAnswer, is_marked}}, shared::inner::EndpointInner, stats::Rejected};
+use crate::{
+    admission::refusal::RefusalReason,
+    error::{Error, NoPeer},
+    frame::{Frame, Lane},
+    handshake_message::{
+        HandshakeMessage, Hello, MAX_HANDSHAKE_MESSAGE, Nonce,
+        offer::{Offer, ask_for_offer},
+    },
+    peer::{Peer, conns::ConnRole, dialer::DialEvent, session::Session},
+    session::{
+        Sequence, SessionKey,
+        exchange::{DialerExchange, KeyAnswer, is_marked},
+    },
+    shared::inner::EndpointInner,
+    stats::Rejected,
+};
 
 /// Runs the handshake with the node that was dialled at `addr`. It must be `expected` if that is
 /// given.

@@ -6,11 +6,11 @@ use std::{
     sync::Arc,
 };
 
+use rumormill_pool::internal::Permit;
 use rumormill_primitives::{
     Rate, RateUsage,
     sync::{Mutex, MutexGuard},
 };
-use rumormill_pool::internal::Permit;
 use rumormill_registry::Registry;
 use rumormill_transport_api::{Addr, HostPort};
 use tokio::{sync::oneshot, time::Instant};

@@ -13,7 +13,13 @@ use rumormill_pool::internal::saturating_add;
 use rumormill_transport_api::{AnyWriter, Batch, Delivery};
 use tokio::time::Instant;
 
-use crate::{ack::PendingAcks, flow::queued::Queued, frame::Lane, link::sent_frames::SentFrames, session::{CachedKey, Sequence}};
+use crate::{
+    ack::PendingAcks,
+    flow::queued::Queued,
+    frame::Lane,
+    link::sent_frames::SentFrames,
+    session::{CachedKey, Sequence},
+};
 
 /// All that changes with the frames of a conn, except for what only its read loop knows.
 #[derive(Debug)]

@@ -6,12 +6,18 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use rumormill_transport_api::{Addr, Delivery};
 use rumormill_pool::internal::host;
+use rumormill_transport_api::{Addr, Delivery};
 use tokio::time::Instant;
 
 use super::{Peer, conns::ConnRole, route::Route, unsent::GiveUp};
-use crate::{error::TransferError, frame::{Class, Lane, Payload}, link::Link, seal::NodeSession, stats::Dropped};
+use crate::{
+    error::TransferError,
+    frame::{Class, Lane, Payload},
+    link::Link,
+    seal::NodeSession,
+    stats::Dropped,
+};
 
 /// How well a peer suits the messages for the id of its node. The first field counts most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -22,8 +22,11 @@ mod tests;
 
 use std::{mem::discriminant, time::Duration};
 
+use rumormill_pool::{
+    Retry,
+    internal::{DialRetries, REDIAL_DELAY, saturating_add},
+};
 use rumormill_primitives::backoff_delay;
-use rumormill_pool::{internal::{saturating_add, REDIAL_DELAY, DialRetries}, Retry};
 use tokio::time::Instant;
 use tracing::debug;
 

@@ -17,7 +17,10 @@ use rumormill_transport_api::{Addr, Caps, Delivery};
 use tokio::time::Instant;
 
 use self::health::{Failure, RouteHealth};
-use crate::{error::{Error, NoPeer}, peer::status::Rejection};
+use crate::{
+    error::{Error, NoPeer},
+    peer::status::Rejection,
+};
 
 /// A route to a peer: an address, and what is known of it.
 #[derive(Clone, Debug)]

@@ -11,11 +11,16 @@ use std::{
     time::Duration,
 };
 
-use rumormill_transport_api::NodeId;
 use rumormill_pool::internal::saturating_add;
+use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{admission::{Admission, Denied, RulesVersion, Ticket, turns::Turn}, peer::Peer, seal::{Cluster, NodeSession}, shared::inner::EndpointInner};
+use crate::{
+    admission::{Admission, Denied, RulesVersion, Ticket, turns::Turn},
+    peer::Peer,
+    seal::{Cluster, NodeSession},
+    shared::inner::EndpointInner,
+};
 
 impl EndpointInner {
     /// Checks whether a node may be a member, and returns when its ticket expires.

@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use rumormill_primitives::sync::Mutex;
 use rumormill_pool::internal::Evictable;
+use rumormill_primitives::sync::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},

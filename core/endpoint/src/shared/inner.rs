@@ -8,9 +8,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use rumormill_pool::{internal::{LocalFaults, TestedAddrs, ConnLimiter, Dialer, DialRetries}, Pool, RetryBudget};
-use rand::{Rng, RngExt, SeedableRng, rngs::{StdRng, SmallRng}};
+use rand::{
+    Rng, RngExt, SeedableRng,
+    rngs::{SmallRng, StdRng},
+};
 use rumormill_identity::SecretKey;
+use rumormill_pool::{
+    Pool, RetryBudget,
+    internal::{ConnLimiter, DialRetries, Dialer, LocalFaults, TestedAddrs},
+};
 use rumormill_primitives::{
     EventLimiter, long_buffers,
     sync::{Mutex, MutexGuard, RwLock},
@@ -25,7 +31,33 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets}, config::{Config, Signing}, error::{Error, RequestError, dial::dial_problem}, features::Features, flow::GossipFlows, handshake_message::{CookieKey, Nonce}, inbox::{self, reassembly::StalledMessages}, limits::accept::AcceptLimiter, peer::{Peer, id::PeerId, route::{Route, long_losses}, session::Session}, seal::{Cluster, NodeSession}, session::exchange, shared::{Shared, address_table::{AddressTable, UnreachableAddr}, answered_hellos::AnsweredHellos, dial_requests::DialRequests, headroom::{Counts, Headroom}}, stats::EndpointCounters, tasks::Tasks};
+use crate::{
+    admission::{Admission, refusal_log::RefusalLog, turns::Turns, verified::VerifiedTickets},
+    config::{Config, Signing},
+    error::{Error, RequestError, dial::dial_problem},
+    features::Features,
+    flow::GossipFlows,
+    handshake_message::{CookieKey, Nonce},
+    inbox::{self, reassembly::StalledMessages},
+    limits::accept::AcceptLimiter,
+    peer::{
+        Peer,
+        id::PeerId,
+        route::{Route, long_losses},
+        session::Session,
+    },
+    seal::{Cluster, NodeSession},
+    session::exchange,
+    shared::{
+        Shared,
+        address_table::{AddressTable, UnreachableAddr},
+        answered_hellos::AnsweredHellos,
+        dial_requests::DialRequests,
+        headroom::{Counts, Headroom},
+    },
+    stats::EndpointCounters,
+    tasks::Tasks,
+};
 
 /// The state that all tasks of an endpoint share.
 pub(crate) struct EndpointInner {

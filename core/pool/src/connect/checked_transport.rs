@@ -29,11 +29,7 @@ impl CheckedTransport<'_> {
     }
 
     /// Dials `target`, and avoids a fault of its path if the transport can.
-    pub async fn dial(
-        &self,
-        target: &Target,
-        fault: Option<PathFault>,
-    ) -> Result<AnyConn, Error> {
+    pub async fn dial(&self, target: &Target, fault: Option<PathFault>) -> Result<AnyConn, Error> {
         match &self.name {
             Some((name, policy)) => self.dial_name(target, fault, name, policy).await,
             None => dial(&self.inner, target, fault).await,

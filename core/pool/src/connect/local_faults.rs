@@ -13,7 +13,10 @@ use rumormill_transport_api::{
 };
 use tokio::time::Instant;
 
-use crate::{connect::{host, problem}, retry::MAX_FAULT_PAUSE};
+use crate::{
+    connect::{host, problem},
+    retry::MAX_FAULT_PAUSE,
+};
 
 /// The hosts that conns have reached, and the addresses to which this host has lately failed to send.
 pub struct LocalFaults {
@@ -126,12 +129,7 @@ impl LocalFaults {
     }
 
     /// Returns the delay before the next dial of `addr`, if its fault is passing and there is time for one.
-    pub fn redial_delay(
-        &self,
-        addr: &Addr,
-        deadline: Instant,
-        now: Instant,
-    ) -> Option<Duration> {
+    pub fn redial_delay(&self, addr: &Addr, deadline: Instant, now: Instant) -> Option<Duration> {
         (self.is_passing(addr, now) && now + REDIAL_DELAY < deadline).then_some(REDIAL_DELAY)
     }
 }

@@ -15,7 +15,10 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use crate::{conn_limiter::{ConnLimiter, IdleSlot}, pool::open_conn::OpenConn};
+use crate::{
+    conn_limiter::{ConnLimiter, IdleSlot},
+    pool::open_conn::OpenConn,
+};
 
 /// The tasks that close conns. Their conns count towards the limit, which so bounds the tasks.
 pub(super) struct Closing {

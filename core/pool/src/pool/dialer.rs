@@ -5,10 +5,21 @@ use std::{sync::Arc, time::Duration};
 use rand::rngs::SmallRng;
 use rumormill_primitives::sync::Mutex;
 use rumormill_registry::{Error as RegistryError, Registry, VerifiedDial};
-use rumormill_transport_api::{AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport};
+use rumormill_transport_api::{
+    AnyConn, AnyTransport, Delivery, Error as TransportError, Idempotent, Target, Transport,
+};
 use tokio::time::{Instant, timeout};
 
-use crate::{connect::{checked_transport::CheckedTransport, local_faults::{FailedDial, LocalFaults}, open::open_conn}, pool::{error::Error, open_conn::OpenConn}, retry::{Retry, RetryBudget}, transport_stats::{DialFailure, Latency, TransportStats}};
+use crate::{
+    connect::{
+        checked_transport::CheckedTransport,
+        local_faults::{FailedDial, LocalFaults},
+        open::open_conn,
+    },
+    pool::{error::Error, open_conn::OpenConn},
+    retry::{Retry, RetryBudget},
+    transport_stats::{DialFailure, Latency, TransportStats},
+};
 
 /// Dials the conns of a pool, and counts them for their transports.
 pub struct Dialer {

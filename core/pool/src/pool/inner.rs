@@ -20,7 +20,21 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{retry::{saturating_add, repeat}, conn_limiter::{ConnLimiter, IdlePool, IdleSlot, LimitReached}, pool::{Limits, closing::Closing, dialer::Dialer, error::Error, idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef}, open_conn::OpenConn, permits::{Permits, Turn}, stats::{Ended, Snapshot}}, transport_stats::Direction};
+use crate::{
+    conn_limiter::{ConnLimiter, IdlePool, IdleSlot, LimitReached},
+    pool::{
+        Limits,
+        closing::Closing,
+        dialer::Dialer,
+        error::Error,
+        idle::{IdleConns, IdleEntry, IdleLimits, Origin, TargetRef},
+        open_conn::OpenConn,
+        permits::{Permits, Turn},
+        stats::{Ended, Snapshot},
+    },
+    retry::{repeat, saturating_add},
+    transport_stats::Direction,
+};
 
 /// The state that the clones of a pool, its conns and its background task share.
 pub(super) struct PoolInner {

@@ -15,7 +15,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{conn_limiter::{ConnLimiter, Permit}, pool::{Limits, error::Error, idle::TargetId}};
+use crate::{
+    conn_limiter::{ConnLimiter, Permit},
+    pool::{Limits, error::Error, idle::TargetId},
+};
 
 /// The permits of the checkouts of a pool, and the checkouts that wait for one. Of those whose target is
 /// below its share, the oldest is served first.

@@ -11,7 +11,15 @@ use rumormill_transport_api::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::{pool::{Idempotency, error::Error, inner::{ActiveConn, CheckoutPermit, Dial, Health, Release, deadline_after, health}, stats::Ended}, transport_stats::{ConnFailure, Direction, Latency, TransportCounters}};
+use crate::{
+    pool::{
+        Idempotency,
+        error::Error,
+        inner::{ActiveConn, CheckoutPermit, Dial, Health, Release, deadline_after, health},
+        stats::Ended,
+    },
+    transport_stats::{ConnFailure, Direction, Latency, TransportCounters},
+};
 
 /// A conn that was checked out of a pool. Dropping it returns it.
 ///

@@ -3,7 +3,6 @@
 use std::{convert::Infallible, fmt::Display, time::Duration};
 
 use bytes::Bytes;
-use rumormill_primitives::passwords::hide_passwords;
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{
     Response, StatusCode,
@@ -12,6 +11,7 @@ use hyper::{
     },
 };
 use memchr::memchr3_iter;
+use rumormill_primitives::passwords::hide_passwords;
 use serde::Serialize;
 
 use crate::json::ErrorReply;

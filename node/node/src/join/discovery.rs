@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rumormill_config::Settings;
 use rumormill_discovery::AnySource;
 use rumormill_gossip::Gossip;
-use rumormill_primitives::{sync::Mutex, task::boxed, passwords::hide_passwords};
+use rumormill_primitives::{passwords::hide_passwords, sync::Mutex, task::boxed};
 use rumormill_transport_api::Addr;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::warn;

@@ -1,8 +1,8 @@
 //! Why no node was joined at an address, and how that is put for the operator.
 
 use rumormill_endpoint::{Error, NoPeer};
-use rumormill_primitives::BareIpv6;
 use rumormill_gossip::JoinError;
+use rumormill_primitives::BareIpv6;
 use rumormill_registry::Error as RegistryError;
 use rumormill_transport_api::{Addr, Error as TransportError, HostPort, with_causes};
 

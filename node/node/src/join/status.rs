@@ -11,7 +11,7 @@ use std::{
 
 use rumormill_endpoint::{Denied, Error, RefusalReason};
 use rumormill_gossip::{JoinError, MemberInfo, MemberStatus};
-use rumormill_primitives::{LogLimiter, sync::Mutex, passwords::hide_passwords};
+use rumormill_primitives::{LogLimiter, passwords::hide_passwords, sync::Mutex};
 use rumormill_transport_api::{Addr, NodeId};
 use tokio::{sync::SetOnce, time::Instant};
 use tracing::{debug, info, warn};

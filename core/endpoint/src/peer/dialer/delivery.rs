@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
 use rumormill_pool::internal::REDIAL_DELAY;
+use tokio::time::Instant;
 
 use super::{Action, Dialer, Input, Job, JobId, Stage, Step};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rumormill_pool::{internal::DialRetries, Retry};
+use rumormill_pool::{Retry, internal::DialRetries};
 use tokio::time::Instant;
 
 use crate::peer::{conns::PeerConns, route::Routes};

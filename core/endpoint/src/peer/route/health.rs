@@ -22,7 +22,11 @@ use super::{
     long_losses::{LongLosses, MAX_SHORT_LEN},
     stall_warning::StallWarning,
 };
-use crate::{error::{Error, NoPeer, dial::dial_problem}, link::Stuck, peer::status::Rejection};
+use crate::{
+    error::{Error, NoPeer, dial::dial_problem},
+    link::Stuck,
+    peer::status::Rejection,
+};
 
 /// What the dials and conns of a route have shown.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! The routes to a peer, taken together by their transport.
 
-use rumormill_transport_api::Addr;
 use rumormill_pool::internal::host;
+use rumormill_transport_api::Addr;
 use tokio::time::Instant;
 use tracing::debug;
 

@@ -6,11 +6,19 @@
 use std::{io, sync::Arc, time::Duration};
 
 use rand::{SeedableRng, rngs::StdRng, seq::IteratorRandom};
-use rumormill_pool::internal::{FailedDial, LocalFaults, DialRetries};
+use rumormill_pool::internal::{DialRetries, FailedDial, LocalFaults};
 use rumormill_transport_api::{Addr, Caps, Delivery, Error, Info, NodeId};
 use tokio::time::Instant;
 
-use crate::{frame::Lane, link::{Link, Scope}, peer::{conns::{ConnRole, PeerConns}, dialer::{Action, DialEvent, DialReason, Dialer, Facts, Input, JobId}, route::{Route, Routes, health::Failure}}};
+use crate::{
+    frame::Lane,
+    link::{Link, Scope},
+    peer::{
+        conns::{ConnRole, PeerConns},
+        dialer::{Action, DialEvent, DialReason, Dialer, Facts, Input, JobId},
+        route::{Route, Routes, health::Failure},
+    },
+};
 
 /// One peer of an endpoint. After each call, all its jobs wait.
 pub(super) struct World {
