@@ -365,9 +365,9 @@ impl Conn<'_> {
 /// Returns the text for a conn that broke.
 fn broken(why: ConnFailure) -> &'static str {
     match why {
-        ConnFailure::Cut => "the conn broke",
         ConnFailure::Misbehaved => "the peer sent too much invalid input",
         ConnFailure::Silent => "the peer fell silent",
+        _ => "the conn broke",
     }
 }
 

@@ -173,6 +173,7 @@ impl ConnLimiter {
         self.limit / 4 * 3 <= self.link_count()
     }
 
+    /// Returns the number of open links.
     pub fn link_count(&self) -> usize {
         self.in_use().saturating_sub(self.usage.pooled.load(SeqCst))
     }

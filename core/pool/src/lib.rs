@@ -62,9 +62,11 @@
 pub mod internal;
 
 mod conn_limiter;
+#[expect(missing_docs, reason = "only the endpoint uses these items")]
 mod connect;
 mod pool;
 mod retry;
+#[expect(missing_docs, reason = "only the endpoint uses these items")]
 mod transport_stats;
 
 pub use connect::policy::{DialDenied, DialPolicy};

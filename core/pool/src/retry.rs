@@ -226,6 +226,7 @@ impl DialRetries {
         self.budget.earn();
     }
 
+    /// Counts a failed attempt.
     pub fn on_failed(&mut self, now: Instant) {
         self.failed_at = Some(now);
     }
@@ -242,7 +243,7 @@ impl DialRetries {
 }
 
 /// Failures that are at most this far apart belong to one fault. A route that has worked is searched for more often.
-pub const MAX_FAULT_PAUSE: Duration = Duration::from_secs(3);
+pub(crate) const MAX_FAULT_PAUSE: Duration = Duration::from_secs(3);
 const WHOLE: u32 = 1000;
 const DECADE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 

@@ -106,7 +106,7 @@ impl EndpointInner {
         let Ok(channel) = self.new_channel(name) else { return };
         self.remove_channel(&channel);
         channel.set_routes(self.routes(found.clone()));
-        let mut race = Race::new();
+        let mut race = Race::default();
         for addr in &found {
             race.start(addr.clone(), self.connect(addr, Some(&channel), self.dial_deadline()));
         }

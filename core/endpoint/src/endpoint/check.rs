@@ -128,7 +128,7 @@ impl Endpoint {
             !inner.reached_at(addr).is_empty()
                 && inner.transport(addr).is_ok_and(|it| it.caps().delivery == Delivery::Stream)
         };
-        let mut race = Race::new();
+        let mut race = Race::default();
         addrs
             .iter()
             .filter(is_stream)
@@ -285,7 +285,7 @@ impl EndpointInner {
         routes: &'a [(Addr, bool)],
         dials: Dials,
     ) -> Race<'a, &'a (Addr, bool), Reaction> {
-        let mut race = Race::new();
+        let mut race = Race::default();
         // The dial of some addresses starts a program.
         for route in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
             race.start(route, self.try_addr(peer, &route.0, dials));
@@ -356,7 +356,7 @@ impl EndpointInner {
     /// Dials the routes for streams over datagrams, and returns whether one of their ports is closed.
     async fn find_closed_ports(&self, peer: &Peer, timeout: Duration) -> bool {
         let routes = peer.with_routes(|routes| routes.to_check(Delivery::Stream));
-        let mut race = Race::new();
+        let mut race = Race::default();
         for (addr, _) in routes.iter().filter(|(addr, _)| !self.reached_at(addr).is_empty()) {
             race.start((), self.try_port(peer, addr, timeout));
         }

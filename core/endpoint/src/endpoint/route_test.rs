@@ -349,7 +349,7 @@ fn discount_open_flows(tests: &mut [(Addr, RouteReport)]) {
 
 /// Runs futures at once, and returns their outputs in their order.
 async fn all_in_order<T>(futures: Vec<impl Future<Output = T> + Send>) -> Vec<T> {
-    let mut race = Race::new();
+    let mut race = Race::default();
     futures.into_iter().enumerate().for_each(|(index, future)| race.start(index, future));
     let mut ended = Vec::new();
     while !race.is_empty() {

@@ -60,11 +60,13 @@ pub async fn unless_overtaken<T>(
     .await
 }
 
-impl<'a, K, T> Race<'a, K, T> {
-    pub fn new() -> Self {
+impl<K, T> Default for Race<'_, K, T> {
+    fn default() -> Self {
         Self(Vec::new())
     }
+}
 
+impl<'a, K, T> Race<'a, K, T> {
     /// Starts these attempts one by one, until `on_ended` returns a result for one of them, or the race is
     /// [obsolete](Self::next_ended_unless). Each gets a head start, or without one all the time that it takes.
     pub async fn staggered<R>(
@@ -73,7 +75,7 @@ impl<'a, K, T> Race<'a, K, T> {
         is_obsolete: impl Fn() -> bool,
         mut on_ended: impl FnMut(K, T, &Self) -> Option<R>,
     ) -> Option<R> {
-        let mut race = Self::new();
+        let mut race = Self::default();
         loop {
             match waiting.next() {
                 Some((key, attempt)) => race.start(key, attempt),
@@ -170,7 +172,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_one_attempt_confirms_at_a_time() {
-        let (mut race, began) = (Race::new(), Instant::now());
+        let (mut race, began) = (Race::default(), Instant::now());
         race.start("slow to confirm", attempt(10, 90));
         race.start("quick", attempt(20, 5));
         race.start("last", attempt(200, 5));

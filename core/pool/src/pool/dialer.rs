@@ -33,6 +33,7 @@ pub struct Dialer {
 }
 
 impl Dialer {
+    /// Creates a dialer that counts in `transports`, and takes its jitter from `rng`.
     pub fn new(
         registry: Arc<Registry>,
         transports: TransportStats,
