@@ -199,7 +199,10 @@ async fn a_removed_node_is_not_heard_through_a_member_that_does_not_know() {
     out.state().set("key", "after").unwrap();
     assert!(is_heard(&out, &stale).await && is_heard(&stale, &a).await);
     assert!(!is_heard(&out, &a).await && !lists(&a, &out));
-    assert!(a.state().known_state(out.id()).is_none() && a.state().view().get(out.id()).is_none());
+    assert!(
+        a.state().internals().known_state(out.id()).is_none()
+            && a.state().view().get(out.id()).is_none()
+    );
 }
 
 #[tokio::test(start_paused = true)]

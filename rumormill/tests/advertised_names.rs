@@ -36,15 +36,23 @@ fn a_name_is_dialled_only_at_addresses_that_are_allowed_at_that_time() {
         let peer = builder().listen("tcp://10.77.0.2:7001").serve(echo()).start().await.unwrap();
         let name: Addr = "tcp://peer.test:7001".parse().unwrap();
         let endpoint = node.endpoint();
-        assert!(endpoint.set_advertised_addrs(peer.id(), vec![name.clone()]).unwrap().is_empty());
+        assert!(
+            endpoint
+                .internals()
+                .set_advertised_addrs(peer.id(), vec![name.clone()])
+                .unwrap()
+                .is_empty()
+        );
         let call = |timeout| node.call_bytes(peer.id(), "echo/1", "hello").timeout(timeout);
         for ip in ["127.0.0.1", "10.77.0.3"] {
             set_hosts(&format!("{ip} peer.test"));
             let service = TcpListener::bind((ip, 7001)).unwrap();
-            let report = endpoint.test_route(&name, Some(peer.id())).await;
+            let report = endpoint.internals().test_route(&name, Some(peer.id())).await;
             assert!(report.problem.unwrap().contains("reach allows no address"));
             call(Duration::from_millis(500)).await.unwrap_err();
-            assert!(!endpoint.any_accepts(&[peer.id()], Duration::from_millis(100)).await);
+            assert!(
+                !endpoint.internals().any_accepts(&[peer.id()], Duration::from_millis(100)).await
+            );
             service.set_nonblocking(true).unwrap();
             assert_eq!(service.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "{ip}");
         }

@@ -62,7 +62,7 @@ async fn a_client_ends_even_if_its_close_is_dropped_while_it_waits() {
     }
     let error = client.open(reader.id(), "sink/1").await.unwrap_err();
     assert_eq!(error.kind(), rumormill::protocol::ErrorKind::Closed);
-    until(|| reader.endpoint().live_session(client.id()).is_none()).await;
+    until(|| reader.endpoint().internals().live_session(client.id()).is_none()).await;
 }
 
 /// Returns a protocol, and the number of bytes that each of its streams has had before its reset.

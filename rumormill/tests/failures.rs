@@ -234,7 +234,7 @@ async fn a_minority_gives_its_keys_up_within_ten_seconds() {
         let time = time_until(|| !owners[..side].iter().any(has_keys)).await;
         eprintln!("{side} of {size} are cut off: {time:?}");
         assert!(time <= 10 * SECOND, "{side} of {size} are cut off: {time:?}");
-        let (_, located) = hosts.node(0).state().locate(&placement, b"key");
+        let (_, located) = hosts.node(0).state().internals().locate(&placement, b"key");
         assert!(located.is_empty(), "`rumormill owners` agrees with the program: {located:?}");
         for _ in 0..8 {
             pass(SECOND).await;
@@ -379,7 +379,7 @@ async fn a_transfer_outlasts_a_reset_beside_datagrams() {
     let transfer = nodes[1].endpoint().transfer(nodes[2].id(), None, chunks, 60 * SECOND);
     let reset = async {
         pass(100 * MS).await;
-        nodes[2].endpoint().close_conns_at(&["10.0.0.3".parse().unwrap()]);
+        nodes[2].endpoint().internals().close_conns_at(&["10.0.0.3".parse().unwrap()]);
     };
     tokio::join!(transfer, reset).0.unwrap();
 }

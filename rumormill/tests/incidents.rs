@@ -24,7 +24,7 @@ async fn start() -> (Cluster, Node) {
 async fn incidents_after_healing(cluster: &Cluster, node: &Node) -> Vec<Incident> {
     cluster.converged().await;
     sleep_until(Instant::now() + OUTAGE).await;
-    node.gossip().last_incidents().into_iter().map(|(incident, _)| incident).collect()
+    node.gossip().internals().last_incidents().into_iter().map(|(incident, _)| incident).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -39,7 +39,7 @@ async fn a_paused_node_knows_that_it_was_stalled_and_dropped_for_that() {
     };
     assert!(length.abs_diff(OUTAGE) < Duration::from_secs(2) && stall == Some(length));
     assert!(node.prometheus().contains("\nrumormill_incidents_total{kind=\"dropped\"} 1\n"));
-    assert_eq!(cluster.node("a").gossip().last_incidents(), []);
+    assert_eq!(cluster.node("a").gossip().internals().last_incidents(), []);
 }
 
 #[tokio::test(start_paused = true)]

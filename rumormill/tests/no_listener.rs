@@ -123,5 +123,9 @@ fn liveness_after_crash(listen: &str, registry: impl Fn() -> Registry) -> Livene
     // The end of its runtime closes its sockets, as the end of a process does.
     drop(crashing);
     drop(victim);
-    surviving.block_on(survivor.check_peer_with(node, Identify::Never, Duration::from_millis(500)))
+    surviving.block_on(survivor.internals().check_peer_with(
+        node,
+        Identify::Never,
+        Duration::from_millis(500),
+    ))
 }

@@ -45,7 +45,7 @@ async fn a_returning_node_makes_no_member_suspect_another_one() {
                 _ => false,
             };
             assert_eq!(from_fn(|| events.try_recv().ok()).find(is_false), None, "{case}");
-            assert_eq!(cluster.node(name).gossip().last_incidents(), [], "{case}");
+            assert_eq!(cluster.node(name).gossip().internals().last_incidents(), [], "{case}");
         }
     }
 }
@@ -105,7 +105,7 @@ async fn a_paused_node_of_two_knows_that_it_was_dropped() {
     pause(30 * SECOND).await;
     cluster.resume("returning");
     pause(30 * SECOND).await;
-    let incidents = cluster.node("returning").gossip().last_incidents();
+    let incidents = cluster.node("returning").gossip().internals().last_incidents();
     assert!(matches!(incidents[..], [_, (Incident::Dropped { .. }, _)]), "{incidents:?}");
 }
 

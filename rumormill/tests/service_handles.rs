@@ -155,16 +155,16 @@ async fn the_admin_api_shares_tables_and_prefers_a_placement_with_a_handle() {
     let cluster = start(|node| node).await;
     let state = cluster.node("a").state();
     let placement = |partitions| Placement::new("keys").partitions(partitions);
-    let mut unlisted = state.unlisted_owners(placement(1));
+    let mut unlisted = state.internals().unlisted_owners(placement(1));
     unlisted.changed().await.unwrap();
-    assert_eq!(state.followed_placement("keys"), None);
+    assert_eq!(state.internals().followed_placement("keys"), None);
 
     let held = state.owners(placement(1));
     assert_eq!(held.current().members().len(), 3);
     drop((unlisted, state.owners(placement(2))));
-    assert_eq!(state.followed_placement("keys"), Some(placement(1)));
+    assert_eq!(state.internals().followed_placement("keys"), Some(placement(1)));
     drop(held);
-    assert_eq!(state.followed_placement("keys"), Some(placement(2)));
+    assert_eq!(state.internals().followed_placement("keys"), Some(placement(2)));
 }
 
 #[tokio::test(start_paused = true)]

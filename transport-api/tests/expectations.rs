@@ -1,5 +1,4 @@
 //! The erased transport checks the peer of each dial, whatever the transport does.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::future::pending;
 

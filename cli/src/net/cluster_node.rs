@@ -174,7 +174,7 @@ pub(super) async fn is_node(addr: &Addr, identity: &Identity, timeouts: Timeouts
     let mut config = Config::new("rumormill ping", Admission::Open);
     config.timeouts.dial = timeouts.dial.min(timeouts.read);
     let Ok((endpoint, _)) = Endpoint::start(Arc::new(registry), key, config) else { return false };
-    endpoint.connect_once(addr).await.is_err_and(|error| error.is(NoPeer::OtherCluster))
+    endpoint.internals().connect_once(addr).await.is_err_and(|error| error.is(NoPeer::OtherCluster))
 }
 
 /// Replies to each request with its own bytes.

@@ -1,6 +1,7 @@
 //! The public handle of an endpoint.
 
 // The docs of `Endpoint` list its methods in the order of these modules.
+pub(crate) mod internals;
 pub(crate) mod send;
 
 pub(crate) mod request;
@@ -44,6 +45,7 @@ use tokio::{
     time::Instant,
 };
 
+use self::internals::EndpointInternals;
 use crate::{
     accept::accept_conns,
     admission::{Admission, Denied, Ticket, refusal_log::RecentRefusal},
@@ -259,27 +261,26 @@ impl Endpoint {
         self.inner.config.max_peers
     }
 
+    fn check_open(&self) -> Result<(), Error> {
+        if self.inner.tasks.is_closed() { Err(Error::Closed) } else { Ok(()) }
+    }
+}
+
+impl EndpointInternals<'_> {
     /// Returns the id of this node's session, which is drawn at random at every start.
-    #[doc(hidden)]
     pub fn session(&self) -> u64 {
         self.inner.us.session
     }
 
     /// Returns the endpoint's clock, which also has the time of day.
-    #[doc(hidden)]
     pub fn clock(&self) -> Clock {
         self.inner.config.clock
     }
 
     /// Signs a digest with the node's key, for this purpose and no other. Use it for messages that
     /// other nodes pass on: they sign only their own frames.
-    #[doc(hidden)]
     pub fn sign(&self, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIGNATURE_LEN] {
         self.inner.shared.key.sign(purpose, digest)
-    }
-
-    fn check_open(&self) -> Result<(), Error> {
-        if self.inner.tasks.is_closed() { Err(Error::Closed) } else { Ok(()) }
     }
 }
 
@@ -300,23 +301,6 @@ impl Endpoint {
         self.connect_with(addr, self.inner.config.retry).await
     }
 
-    /// Like [`connect`](Self::connect), but dials once. For callers that have their own back-off.
-    #[doc(hidden)]
-    pub async fn connect_once(&self, addr: &Addr) -> Result<NodeId, Error> {
-        self.connect_with(addr, Retry { attempts: 1, ..Retry::default() }).await
-    }
-
-    /// Like [`connect_once`](Self::connect_once), for overlapping dials that share `has_winner`. Only the first that
-    /// is answered connects, since each later one would replace its conn. The others return `None`.
-    #[doc(hidden)]
-    pub async fn connect_first(
-        &self,
-        addr: &Addr,
-        has_winner: &AtomicBool,
-    ) -> Option<Result<NodeId, Error>> {
-        unless_overtaken(self.connect_once(addr), has_winner).await
-    }
-
     async fn connect_with(&self, addr: &Addr, retry: Retry) -> Result<NodeId, Error> {
         self.check_open()?;
         let established =
@@ -324,23 +308,6 @@ impl Endpoint {
         let node = established.peer.node();
         self.run_connected(addr, established)?.wait().await;
         Ok(node)
-    }
-
-    /// Returns a clause that says what to check after dials of these addresses have timed out.
-    #[doc(hidden)] // For the logs of gossip and of joins.
-    pub fn timeout_advice<'a>(&self, addrs: impl IntoIterator<Item = &'a Addr>) -> &'static str {
-        // Streams over UDP are those of QUIC, whose handshake has only full packets.
-        let is_quic = |addr: &Addr| {
-            self.inner.registry.transport(addr.scheme()).is_ok_and(|transport| {
-                let protocol = transport.describe_addr(addr).ok().and_then(|it| it.ip_protocol());
-                protocol == Some(IpProtocol::Udp) && transport.caps().delivery == Delivery::Stream
-            })
-        };
-        if addrs.into_iter().any(is_quic) {
-            "; check that UDP passes, that the MTU of the path is at least 1280, and that endpoint.timeouts.dial is long enough"
-        } else {
-            "; if dials take longer, raise endpoint.timeouts.dial"
-        }
     }
 
     /// Starts the task of a conn. Not `async`, so that its code is not compiled in the caller's crate.
@@ -381,6 +348,53 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Closes all conns to a peer and drops the messages queued for it. Returns whether the peer
+    /// was known.
+    pub fn remove_peer(&self, node: NodeId) -> bool {
+        self.inner.remove_peer(node)
+    }
+
+    /// Returns the pool of conns for raw requests and replies. They count towards
+    /// [`Config::max_conns`], but never displace a conn to a peer. Only their transports protect
+    /// their messages. The pool stops using conns to a peer that was removed or has restarted.
+    pub fn pool(&self) -> &Pool {
+        &self.inner.pool
+    }
+}
+
+impl EndpointInternals<'_> {
+    /// Like [`connect`](Self::connect), but dials once. For callers that have their own back-off.
+    pub async fn connect_once(&self, addr: &Addr) -> Result<NodeId, Error> {
+        self.connect_with(addr, Retry { attempts: 1, ..Retry::default() }).await
+    }
+
+    /// Like [`connect_once`](Self::connect_once), for overlapping dials that share `has_winner`. Only the first that
+    /// is answered connects, since each later one would replace its conn. The others return `None`.
+    pub async fn connect_first(
+        &self,
+        addr: &Addr,
+        has_winner: &AtomicBool,
+    ) -> Option<Result<NodeId, Error>> {
+        unless_overtaken(self.connect_once(addr), has_winner).await
+    }
+
+    /// Returns a clause that says what to check after dials of these addresses have timed out.
+    #[doc(hidden)] // For the logs of gossip and of joins.
+    pub fn timeout_advice<'a>(&self, addrs: impl IntoIterator<Item = &'a Addr>) -> &'static str {
+        // Streams over UDP are those of QUIC, whose handshake has only full packets.
+        let is_quic = |addr: &Addr| {
+            self.inner.registry.transport(addr.scheme()).is_ok_and(|transport| {
+                let protocol = transport.describe_addr(addr).ok().and_then(|it| it.ip_protocol());
+                protocol == Some(IpProtocol::Udp) && transport.caps().delivery == Delivery::Stream
+            })
+        };
+        if addrs.into_iter().any(is_quic) {
+            "; check that UDP passes, that the MTU of the path is at least 1280, and that endpoint.timeouts.dial is long enough"
+        } else {
+            "; if dials take longer, raise endpoint.timeouts.dial"
+        }
+    }
+
     /// Sets the addresses that a peer advertises. They replace the addresses that were advertised
     /// before, but not those of [`set_peer_addrs`](Self::set_peer_addrs) or
     /// [`connect`](Self::connect).
@@ -390,7 +404,6 @@ impl Endpoint {
     ///
     /// # Errors
     /// [`Error::TooManyPeers`].
-    #[doc(hidden)]
     pub fn set_advertised_addrs(
         &self,
         node: NodeId,
@@ -414,14 +427,7 @@ impl Endpoint {
         Ok(refused)
     }
 
-    /// Closes all conns to a peer and drops the messages queued for it. Returns whether the peer
-    /// was known.
-    pub fn remove_peer(&self, node: NodeId) -> bool {
-        self.inner.remove_peer(node)
-    }
-
     /// Clears the back-off of all routes to a peer, so that the next message tries them at once.
-    #[doc(hidden)]
     pub fn reset_backoff(&self, node: NodeId) {
         if let Some(peer) = self.inner.peer(node) {
             peer.reset_failures();
@@ -429,22 +435,13 @@ impl Endpoint {
         }
     }
 
-    /// Returns the pool of conns for raw requests and replies. They count towards
-    /// [`Config::max_conns`], but never displace a conn to a peer. Only their transports protect
-    /// their messages. The pool stops using conns to a peer that was removed or has restarted.
-    pub fn pool(&self) -> &Pool {
-        &self.inner.pool
-    }
-
     /// Returns the session in which a peer has authenticated itself on a conn that is open.
-    #[doc(hidden)]
     pub fn live_session(&self, node: NodeId) -> Option<u64> {
         self.inner.live_peer(node)?.live_session()
     }
 
     /// Closes the conns that use one of these IP addresses, which this machine has no more: no reply
     /// can arrive there. Their unacked messages are sent again over other conns.
-    #[doc(hidden)]
     pub fn close_conns_at(&self, lost: &[IpAddr]) {
         self.inner.all_peers().iter().for_each(|peer| peer.abort_conns_at(lost));
     }
@@ -461,7 +458,7 @@ impl Endpoint {
     /// Returns the known peers, ordered by id.
     pub fn peers(&self) -> Vec<PeerInfo> {
         let info = |peer: &Arc<Peer>| PeerInfo {
-            is_connected: self.live_session(peer.node()).is_some(),
+            is_connected: self.internals().live_session(peer.node()).is_some(),
             ..PeerInfo::of(peer)
         };
         self.inner.peers().iter().map(info).collect()
@@ -489,9 +486,10 @@ impl Endpoint {
     pub fn snapshot(&self) -> Snapshot {
         self.inner.counters.snapshot()
     }
+}
 
+impl EndpointInternals<'_> {
     /// Returns the number of received messages that pass no inbox: replies, and those of named protocols.
-    #[doc(hidden)]
     pub fn dispatched(&self) -> u64 {
         self.inner.counters.dispatched.get()
     }
@@ -502,14 +500,12 @@ impl Endpoint {
     ///
     /// A peer is reported again with each later attempt, as long as messages wait and it has no
     /// conn. While 256 reports are unread, further ones are skipped.
-    #[doc(hidden)]
     pub fn stuck_peers(&self) -> Option<mpsc::Receiver<NodeId>> {
         self.inner.stuck_peers()
     }
 
     /// Subscribes to the peers whose conns are open but have [stalled](PeerStatus::is_stalled), from
     /// now on. A relay may reach them. While 256 reports are unread, the oldest ones are dropped.
-    #[doc(hidden)]
     pub fn stalled_peers(&self) -> broadcast::Receiver<NodeId> {
         self.inner.shared.stalled_peers.subscribe()
     }

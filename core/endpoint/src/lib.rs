@@ -116,6 +116,8 @@ pub use admission::{
 pub use builder::{AdmitBy, EndpointBuilder};
 pub use clock::{Clock, SystemClock};
 pub use config::{Config, Signing};
+#[doc(hidden)]
+pub use endpoint::internals::EndpointInternals;
 pub use endpoint::{
     CloseReport, Endpoint, Inboxes, PeerInfo,
     peer_sender::{PeerSender, TrySendError},

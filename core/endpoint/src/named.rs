@@ -12,7 +12,7 @@ use rumormill_transport_api::{Delivery, NodeId};
 use tokio::{runtime::Handle, time::Instant};
 
 use crate::{
-    endpoint::{Endpoint, members::end_requests_after_leave},
+    endpoint::{internals::EndpointInternals, members::end_requests_after_leave},
     error::{RequestError, SendError},
     features::Features,
     flow::{Flow, FlowStatus, SIGNALS},
@@ -59,22 +59,19 @@ pub struct OpenRequest<'a> {
     ended: Option<Progress>,
 }
 
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Sets what receives the payloads of named protocols. Without it, they are ignored.
-    #[doc(hidden)]
     pub fn set_named_receiver(&self, receiver: Weak<dyn NamedReceiver>) {
         *self.inner.shared.named_receiver.write() = Some(receiver);
         self.inner.shared.lost_replies.enable();
     }
 
     /// Returns the runtime on which the endpoint was started.
-    #[doc(hidden)]
     pub fn runtime(&self) -> &Handle {
         &self.inner.tasks.runtime
     }
 
     /// Ends all requests with [`RequestError::Closed`]. Returns those that a connected peer may be handling.
-    #[doc(hidden)]
     pub fn abandon_requests(&self) -> Vec<(NodeId, u64)> {
         let mut sent = Vec::new();
         for peer in self.inner.peers() {
@@ -90,7 +87,6 @@ impl Endpoint {
     ///
     /// # Errors
     /// [`SendError::UnknownPeer`].
-    #[doc(hidden)]
     pub fn named_sender(&self, to: NodeId) -> Result<NamedSender, SendError> {
         let peer = self.inner.carrier(to, Delivery::Stream).ok_or(SendError::UnknownPeer)?;
         Ok(NamedSender { endpoint: self.inner.clone(), peer, flow: SIGNALS })

@@ -254,9 +254,9 @@ async fn a_short_message_can_be_sent_over_a_stream() {
     a.set_peer_addrs(b.node(), routes).unwrap();
     a.send(b.node(), Class::Control, "by packet").unwrap();
     assert_eq!(ib.control.recv().await.unwrap().via.scheme(), "udp");
-    a.send_over_stream(b.node(), Class::Control, "by stream").unwrap();
+    a.internals().send_over_stream(b.node(), Class::Control, "by stream").unwrap();
     assert_eq!(ib.control.recv().await.unwrap().via.scheme(), "tcp");
-    let refused = a.send_over_stream(b.node(), Class::Control, vec![0; 11 << 20]);
+    let refused = a.internals().send_over_stream(b.node(), Class::Control, vec![0; 11 << 20]);
     assert!(matches!(refused, Err(SendError::TooLarge { .. })));
 }
 

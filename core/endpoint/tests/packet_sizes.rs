@@ -34,7 +34,7 @@ async fn a_narrow_path_fails_no_call_and_costs_only_a_few_probes() {
         }
         let probes = pair.take_sent_beyond(SAFE);
         assert!((2..=24).contains(&probes), "{probes}");
-        let report = pair.client.test_route(&pair.server.addresses()[0], None).await;
+        let report = pair.client.internals().test_route(&pair.server.addresses()[0], None).await;
         assert_eq!((report.carries_long, report.problem), (Some(true), None));
         pair.assert_is_healthy(&warnings);
     }
@@ -84,8 +84,10 @@ async fn no_probe_passes_a_narrow_path_by_compression() {
         if has_range {
             assert_eq!(pair.count_slower(20 * MS, 2000, 10).await, 0);
         } else {
-            let (_, of_conn) = pair.client.test_open_conn(pair.server.node()).await.unwrap();
-            let of_trial = pair.client.test_route(&pair.server.addresses()[0], None).await;
+            let (_, of_conn) =
+                pair.client.internals().test_open_conn(pair.server.node()).await.unwrap();
+            let of_trial =
+                pair.client.internals().test_route(&pair.server.addresses()[0], None).await;
             assert_eq!([of_conn.carries_long, of_trial.carries_long], [Some(false); 2]);
         }
     }
@@ -176,7 +178,7 @@ async fn a_plug_in_keeps_the_size_that_it_declares() {
 async fn the_test_of_a_route_finds_a_path_that_is_too_narrow_for_a_fixed_size() {
     let pair = Pair::start(Setup { has_range: false, ..Setup::default() }).await;
     pair.path.lock().limit = 1422;
-    let report = pair.client.test_route(&pair.server.addresses()[0], None).await;
+    let report = pair.client.internals().test_route(&pair.server.addresses()[0], None).await;
     assert_eq!(report.carries_long, Some(false));
 }
 

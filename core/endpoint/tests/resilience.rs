@@ -173,7 +173,8 @@ async fn advertised_routes_do_not_replace_configured_ones() {
     let (b, mut arriving) = start(&network, 2, config(2));
     let at = b.listen(&addr("mem://b")).await.expect("listening");
     a.set_peer_addrs(b.node(), vec![at.clone()]).expect("room");
-    let refused = a.set_advertised_addrs(b.node(), vec![addr("mem://elsewhere")]).expect("room");
+    let refused =
+        a.internals().set_advertised_addrs(b.node(), vec![addr("mem://elsewhere")]).expect("room");
     assert_eq!(refused.len(), 1, "names within this process are not allowed");
     assert_eq!(a.peers()[0].routes, [at]);
     a.send(b.node(), Class::Gossip, "still there").expect("room");

@@ -70,7 +70,7 @@ impl RunningPeer {
                 Err(_) => tokio::task::yield_now().await,
             }
         };
-        let session = endpoint.session();
+        let session = endpoint.internals().session();
         let replying = tokio::spawn(async move {
             while let Some(message) = inboxes.bulk.recv().await {
                 endpoint.reply(&message, message.bytes.clone()).ok();
@@ -152,14 +152,14 @@ async fn no_request_goes_to_a_session_whose_end_a_record_has_shown() {
         let old = RunningPeer::start(&network, &DATAGRAM.parse().expect("an address")).await;
         let at = old.bound.clone();
         client.set_peer_addrs(peer(), vec![at.clone()]).expect("room");
-        client.set_member(peer(), Presence::Live, old.session, Bytes::new());
+        client.internals().set_member(peer(), Presence::Live, old.session, Bytes::new());
         let deadline = Duration::from_secs(5);
         client.request(peer(), "there?", deadline).await.expect("a reply");
         pause(1000).await;
         old.kill().await;
 
         let new = RunningPeer::start(&network, &at).await;
-        client.set_member(peer(), Presence::Live, new.session, Bytes::new());
+        client.internals().set_member(peer(), Presence::Live, new.session, Bytes::new());
         pause(delay).await;
         let reply = client.request(peer(), "there?", deadline).await;
         assert!(reply.is_ok(), "after {delay} ms: {reply:?}");

@@ -2,6 +2,7 @@
 
 // The docs of `Gossip` list its methods in the order of these modules.
 mod broadcast_request;
+pub(crate) mod internals;
 pub(crate) mod topic;
 
 mod crash_checks;
@@ -49,6 +50,7 @@ use tokio::{
 };
 use tracing::{Instrument, debug, debug_span};
 
+use self::internals::GossipInternals;
 use crate::{
     Config, Counters, Event, ForgetError, Grant, Incidents, Input, LeaveReport, MAX_METADATA,
     MemberInfo, Profile, ProfileError, Reach, Signer, Start, Swim, Time, Via,
@@ -159,7 +161,7 @@ impl Signer for EndpointSigner {
     }
 
     fn sign(&self, purpose: Purpose, digest: &[u8; 32]) -> [u8; SIGNATURE_LEN] {
-        self.0.sign(purpose, digest)
+        self.0.internals().sign(purpose, digest)
     }
 
     fn admits(&self, node: NodeId, ticket: &[u8]) -> Grant {
@@ -171,7 +173,7 @@ impl Signer for EndpointSigner {
     }
 
     fn unix_seconds(&self, _now: Time) -> u64 {
-        self.0.clock().unix_seconds()
+        self.0.internals().clock().unix_seconds()
     }
 
     fn ticket(&self) -> Bytes {
@@ -200,11 +202,11 @@ impl Gossip {
         let topics = quota.for_topics().values;
         debug!(?topics, rumors = ?quota.low().values, "computed the quotas");
         let mut rng = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
-        let clock = endpoint.clock();
+        let clock = endpoint.internals().clock();
         let broadcasts = Broadcasts::new(&config.rumors, quota, clock);
         let start = Start {
             cluster: endpoint.cluster().into(),
-            session: endpoint.session(),
+            session: endpoint.internals().session(),
             epoch: clock.millis(),
             profile,
         };
@@ -260,7 +262,7 @@ impl Gossip {
         let sources =
             Sources { commands: command_receiver, crash_checks, control, endpoint_events };
         let run = driver.run(sources, gossip, rng);
-        let task = tokio::spawn(endpoint.pausable(Box::pin(run.instrument(span))));
+        let task = tokio::spawn(endpoint.internals().pausable(Box::pin(run.instrument(span))));
         let task = Mutex::new(Some(task));
         Ok(Self {
             endpoint,
@@ -297,40 +299,7 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future may leave a conn to the node, and members may still be added.
     pub async fn join(&self, addr: &Addr) -> Result<NodeId, JoinError> {
-        self.join_connected(self.endpoint.connect_once(addr).await?).await
-    }
-
-    /// Like [`join`](Self::join), for a node to which the endpoint has just connected.
-    #[doc(hidden)]
-    pub async fn join_connected(&self, node: NodeId) -> Result<NodeId, JoinError> {
-        let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
-        let mut asked = None;
-        for _ in 0..MAX_JOIN_ATTEMPTS {
-            // A seed that has restarted knows nothing of the last request.
-            let session = self.endpoint.live_session(node);
-            if asked.replace(session) != Some(session) || !self.is_reply_pending(node) {
-                self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
-            }
-            if node == self.endpoint.node() {
-                return Ok(node);
-            }
-            // The request or its reply may have been lost with a conn.
-            let seen =
-                timeout(JOIN_REPLY_TIMEOUT, self.wait_for(|members| members.iter().any(is_here)))
-                    .await;
-            if seen.is_ok_and(|members| members.iter().any(is_here)) {
-                self.topics.watermarks_settled().await;
-                return Ok(node);
-            }
-        }
-        Err(JoinError::Silent(node))
-    }
-
-    /// Begins an exchange of the lists of members with a node. Cancel-safe.
-    #[doc(hidden)]
-    pub async fn exchange_members(&self, node: NodeId) {
-        // An error means that membership has ended.
-        drop(self.commands.send(Command::Contact(node)).await);
+        self.internals().join_connected(self.endpoint.internals().connect_once(addr).await?).await
     }
 
     /// Whether a seed will still reply to the last request of a join. One that many nodes join acks a request long
@@ -338,7 +307,7 @@ impl Gossip {
     fn is_reply_pending(&self, seed: NodeId) -> bool {
         // A seed that is listed as gone may have replied, and its refutation may be lost.
         let is_listed = self.members.borrow().iter().any(|member| member.node == seed);
-        let status = self.endpoint.peer_report(seed).gossip(Flow::DEFAULT);
+        let status = self.endpoint.internals().peer_report(seed).gossip(Flow::DEFAULT);
         status.is_some_and(|status| status.in_flight > 0 || !(status.has_datagrams || is_listed))
     }
 
@@ -366,7 +335,7 @@ impl Gossip {
     pub fn status_since(&self, node: NodeId) -> Option<Duration> {
         let times = self.status_times.borrow();
         let index = times.binary_search_by_key(&node, |time| time.node).ok()?;
-        Some(now(&self.endpoint.clock()).since(times[index].since))
+        Some(now(&self.endpoint.internals().clock()).since(times[index].since))
     }
 
     /// Forgets a member that has failed or left and will not return, in the whole cluster: no member
@@ -486,10 +455,42 @@ impl Gossip {
         self.commands.send(Command::Leave(timeout, reply)).await.ok()?;
         report.await.ok()
     }
+}
+
+impl GossipInternals<'_> {
+    /// Like [`join`](Self::join), for a node to which the endpoint has just connected.
+    pub async fn join_connected(&self, node: NodeId) -> Result<NodeId, JoinError> {
+        let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
+        let mut asked = None;
+        for _ in 0..MAX_JOIN_ATTEMPTS {
+            // A seed that has restarted knows nothing of the last request.
+            let session = self.endpoint.internals().live_session(node);
+            if asked.replace(session) != Some(session) || !self.is_reply_pending(node) {
+                self.commands.send(Command::Contact(node)).await.map_err(|_| JoinError::Over)?;
+            }
+            if node == self.endpoint.node() {
+                return Ok(node);
+            }
+            // The request or its reply may have been lost with a conn.
+            let seen =
+                timeout(JOIN_REPLY_TIMEOUT, self.wait_for(|members| members.iter().any(is_here)))
+                    .await;
+            if seen.is_ok_and(|members| members.iter().any(is_here)) {
+                self.topics.watermarks_settled().await;
+                return Ok(node);
+            }
+        }
+        Err(JoinError::Silent(node))
+    }
+
+    /// Begins an exchange of the lists of members with a node. Cancel-safe.
+    pub async fn exchange_members(&self, node: NodeId) {
+        // An error means that membership has ended.
+        drop(self.commands.send(Command::Contact(node)).await);
+    }
 
     /// Sets whether this member relays conns between other members that cannot dial each other. It
     /// does by default. Its own conns may be relayed by others in any case.
-    #[doc(hidden)]
     pub fn set_relaying(&self, is_relaying: bool) {
         self.relay.set_enabled(is_relaying);
     }
@@ -498,21 +499,18 @@ impl Gossip {
     /// default. If not, this node waits for the full suspicion of others, and they do so for this one.
     ///
     /// A change takes effect within a probe interval.
-    #[doc(hidden)]
     pub fn set_crash_detection(&self, is_on: bool) {
         self.detects_crashes.store(is_on, Relaxed);
     }
 
     /// Removes the members that the endpoint does not admit any more, with their rumors. Call it after
     /// [`set_admission`](rumormill_endpoint::Endpoint::set_admission). Cancel-safe.
-    #[doc(hidden)]
     pub async fn recheck_admission(&self) {
         drop(self.commands.send(Command::Recheck(Recheck::All)).await);
     }
 
     /// Like [`recheck_admission`](Self::recheck_admission), but verifies no signature. It suffices when
     /// tickets were revoked or time has passed. Cancel-safe.
-    #[doc(hidden)]
     pub async fn recheck_tickets(&self) {
         drop(self.commands.send(Command::Recheck(Recheck::Tickets)).await);
     }
@@ -520,7 +518,7 @@ impl Gossip {
 
 impl Drop for Gossip {
     fn drop(&mut self) {
-        self.endpoint.set_starved(false);
+        self.endpoint.internals().set_starved(false);
         self.topics.queue.close();
         let task = self.task.lock().take();
         task.iter().for_each(JoinHandle::abort);
@@ -606,7 +604,7 @@ impl Driver {
                 None => self.swim.wake(now, &mut rng),
             }
             self.check_crashes(&mut sources.crash_checks, now, &mut rng);
-            self.endpoint.set_starved(self.swim.restraint(now).is_starved);
+            self.endpoint.internals().set_starved(self.swim.restraint(now).is_starved);
             self.handle_outputs(now);
             self.check_reachability();
             self.broadcasts.hub.trim(now);
@@ -634,6 +632,7 @@ impl Driver {
                 timer.backlog_since = None;
                 pending().await
             };
+            let endpoint = self.endpoint.internals();
             let message = tokio::select! {
                 biased;
                 // First, so that a flood of messages does not keep this node from probing.
@@ -648,7 +647,7 @@ impl Driver {
                 message = gossip.recv() => message,
                 // Last, since each turn takes what is there.
                 () = self.broadcasts.hub.queue.wake.notified() => continue,
-                () = self.endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
+                () = endpoint.gossip_taken(), if self.broadcasts.is_uplink_full => continue,
                 () = idle => continue,
             };
             timer.backlog_since.get_or_insert_with(Instant::now);
@@ -738,7 +737,7 @@ impl Driver {
         let now = now(&self.clock);
         let revoked = self.swim.as_dyn().remove_denied(now, |record| match recheck {
             Recheck::All => endpoint.admits(record.node, &record.ticket).map(drop),
-            Recheck::Tickets => endpoint.still_admits(record.node, &record.ticket),
+            Recheck::Tickets => endpoint.internals().still_admits(record.node, &record.ticket),
         });
         self.handle_outputs(now);
         revoked.into_iter().for_each(|node| _ = self.member_list.removals.send(node));

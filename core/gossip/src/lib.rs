@@ -152,3 +152,5 @@ pub use self::{
     },
     time::Time,
 };
+#[doc(hidden)]
+pub use driver::internals::GossipInternals;

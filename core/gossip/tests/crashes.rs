@@ -185,7 +185,8 @@ fn false_alert(liar: &Endpoint, about: &MemberInfo) -> Vec<u8> {
     let version = [&about.version.epoch.to_be_bytes()[..], &about.version.n.to_be_bytes()].concat();
     let signed = [&[1, 1][..], &about.node.0, &version, &liar.node().0].concat();
     let key = blake3::derive_key("rumormill 1 gossip", b"crashes");
-    let signature = liar.sign(Purpose::Accusation, blake3::keyed_hash(&key, &signed).as_bytes());
+    let signature =
+        liar.internals().sign(Purpose::Accusation, blake3::keyed_hash(&key, &signed).as_bytes());
     let suspicion = [&[2, 1][..], &about.node.0[..8], &version, &liar.node().0[..8], &signature];
     [&[1, 32][..], &about.node.0, &suspicion.concat()].concat()
 }
@@ -228,7 +229,7 @@ async fn a_silent_host_gets_the_full_suspicion() {
 async fn a_member_that_is_older_or_has_turned_it_off_gets_the_full_suspicion() {
     let mut cluster = Cluster::start(4).await;
     cluster.add(4, "n4", Features::SUPPORTED.difference(Features::CRASHES)).await;
-    cluster.nodes[3].gossip.set_crash_detection(false);
+    cluster.nodes[3].gossip.internals().set_crash_detection(false);
     for _ in 0..2 {
         pass(3 * SECOND).await;
         let (first, _) = cluster.kill_last().await;
@@ -342,7 +343,8 @@ async fn a_check_of_a_paused_member_finds_no_refusal() {
     pass(3 * SECOND).await;
     cluster.nodes[4].endpoint.pause_tasks();
     let paused = cluster.nodes[4].endpoint.node();
-    let check = cluster.nodes[0].endpoint.check_peer_with(paused, Identify::Never, SECOND / 10);
+    let internals = cluster.nodes[0].endpoint.internals();
+    let check = internals.check_peer_with(paused, Identify::Never, SECOND / 10);
     assert_eq!(timeout(3 * SECOND, check).await, Ok(rumormill_endpoint::Liveness::Unknown));
     pass(2 * SECOND).await;
     cluster.nodes[4].endpoint.resume_tasks();

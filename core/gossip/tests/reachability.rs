@@ -52,7 +52,7 @@ impl Node {
         let gossip = Gossip::start(endpoint.clone(), inboxes, Config::local(), profile, Some(1))
             .expect("a valid profile");
         // Otherwise a third member would carry the messages.
-        gossip.set_relaying(false);
+        gossip.internals().set_relaying(false);
         Self { endpoint, gossip, addr, _bulk: bulk }
     }
 
@@ -141,11 +141,11 @@ async fn a_failed_dial_of_a_member_that_is_no_neighbor_causes_no_warning() {
     pass(Duration::from_secs(35)).await;
     let mut pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to)));
     let is_unconnected = |(from, to): &(&Node, &Node)| {
-        from.node() != to.node() && from.endpoint.live_session(to.node()).is_none()
+        from.node() != to.node() && from.endpoint.internals().live_session(to.node()).is_none()
     };
     let (from, to) = pairs.find(is_unconnected).expect("not all are neighbors");
     network.partition_both(from.addr.rest(), to.addr.rest());
-    assert!(!from.endpoint.dial_peer(to.node()).await);
+    assert!(!from.endpoint.internals().dial_peer(to.node()).await);
     network.heal_both(from.addr.rest(), to.addr.rest());
     pass(Duration::from_secs(40)).await;
     assert_eq!(log.find(&["cannot reach it"]), [""; 0]);

@@ -99,18 +99,18 @@ async fn another_relay_replaces_one_that_is_gone() {
 async fn a_member_that_has_opted_out_relays_nothing() {
     let network = Network::new(7);
     let [first, second, one, other] = parted(&network).await;
-    first.gossip.set_relaying(false);
+    first.gossip.internals().set_relaying(false);
     one.reaches(&other).await;
     assert_eq!(
         one.status(&other).route.map(|route| route.to_string()),
         Some(format!("relay://{}", second.id()))
     );
     assert_eq!(first.gossip.counters().relay_bytes, 0);
-    second.gossip.set_relaying(false);
+    second.gossip.internals().set_relaying(false);
     one.sees_status(&other, |status| status.route.is_none()).await;
     assert!(one.asks(&other, "hello").await.is_err());
     assert!(0 < first.gossip.counters().relay_refused);
-    first.gossip.set_relaying(true);
+    first.gossip.internals().set_relaying(true);
     one.reaches(&other).await;
 }
 
@@ -144,7 +144,11 @@ async fn a_flood_is_bounded_and_reaches_members_only() {
     let stranger = Node::start(&network, 9, Setup::default()).await;
     relay.endpoint.connect(&stranger.addr).await.expect("it is there");
     let send = |message: Bytes| {
-        flooder.endpoint.send_over_stream(relay.id(), Class::Gossip, message).expect("it is known");
+        flooder
+            .endpoint
+            .internals()
+            .send_over_stream(relay.id(), Class::Gossip, message)
+            .expect("it is known");
     };
     let before = relay.gossip.counters();
     for node in [stranger.id(), relay.id(), flooder.id(), NodeId([1; 32])] {

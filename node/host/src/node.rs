@@ -644,7 +644,7 @@ impl Node {
     /// # }
     /// ```
     pub fn clock(&self) -> Clock {
-        self.endpoint().clock()
+        self.endpoint().internals().clock()
     }
 
     /// Returns a reference that does not keep the node running.

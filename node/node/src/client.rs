@@ -172,7 +172,8 @@ impl Client {
     pub async fn close(&self) {
         let runtime = Handle::current();
         let cut = DropGuard::new((), |()| cut_conns(&self.0, &runtime));
-        let finished = self.0.parts.protocols.finish_dropped_streams();
+        let protocols = self.0.parts.protocols.internals();
+        let finished = protocols.finish_dropped_streams();
         timeout(CLOSE_TIMEOUT, finished).await.unwrap_or_default();
         // From here on, the close of the endpoint cuts the conns if it is dropped.
         DropGuard::dismiss(cut);
@@ -264,7 +265,7 @@ impl Parts {
         drop(followed);
         self.mirror.close();
         self.protocols.close();
-        self.protocols.cancel_calls();
+        self.protocols.internals().cancel_calls();
     }
 }
 

@@ -169,7 +169,7 @@ impl NodeCore {
 
     /// Runs a task until the calls and streams of a leave have ended, or until the node is dropped.
     pub fn spawn(&self, task: Boxed<()>) {
-        self.tasks.lock().spawn_on(task, self.endpoint.runtime());
+        self.tasks.lock().spawn_on(task, self.endpoint.internals().runtime());
     }
 }
 

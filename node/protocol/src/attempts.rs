@@ -14,7 +14,7 @@ use crate::{
     caller::Caller,
     error::{CallError, Error, Failure},
     items::{Items, PendingItems, StreamCall},
-    protocols::Protocols,
+    protocols::{Protocols, internals::ProtocolsInternals},
     service_client::Queueing,
     wire::{Request, RequestKind},
 };
@@ -28,8 +28,7 @@ pub struct Attempts {
     body_start: usize,
 }
 
-#[doc(hidden)]
-impl Protocols {
+impl ProtocolsInternals<'_> {
     /// Prepares a call of the protocol `name`. Its body is what `put_prefix` appends, and then the encoded request.
     pub fn attempts(
         &self,

@@ -130,7 +130,7 @@ impl Dispatcher {
             served: RwLock::default(),
             streams: Arc::new(StreamTable::new()),
             services: Mutex::default(),
-            tasks: Arc::new(Tasks::new(endpoint.runtime().clone())),
+            tasks: Arc::new(Tasks::new(endpoint.internals().runtime().clone())),
             propagation,
             interceptor,
             next_id: AtomicU64::new(rand::random::<u64>() >> 2 << 1),
@@ -154,7 +154,7 @@ impl Dispatcher {
         if to == self.node {
             return Ok(Link::Local(to, self.this.upgrade().ok_or(ErrorKind::Closed)?));
         }
-        let sender = self.endpoint.upgrade().ok_or(ErrorKind::Closed)?.named_sender(to);
+        let sender = self.endpoint.upgrade().ok_or(ErrorKind::Closed)?.internals().named_sender(to);
         sender.map(Link::Remote).map_err(ErrorKind::of_send)
     }
 
@@ -231,8 +231,8 @@ impl Dispatcher {
     /// Ends the calls of this node, and queues their cancels now: their futures may be polled too late for that.
     pub(crate) fn cancel_calls(&self) {
         let Some(endpoint) = self.endpoint.upgrade() else { return };
-        for (node, id) in endpoint.abandon_requests() {
-            if let Ok(sender) = endpoint.named_sender(node) {
+        for (node, id) in endpoint.internals().abandon_requests() {
+            if let Ok(sender) = endpoint.internals().named_sender(node) {
                 sender.send_or_drop(NamedKind::Message, Message::Cancel { id }.encode());
             }
         }

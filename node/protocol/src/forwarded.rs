@@ -10,7 +10,7 @@ use crate::{
     caller::Caller,
     error::Cause,
     protocol::Protocol,
-    protocols::Protocols,
+    protocols::internals::ProtocolsInternals,
     service_client::Destination,
     wire::{LEAVING, Status},
 };
@@ -60,16 +60,14 @@ impl Protocol {
     }
 }
 
-impl Protocols {
+impl ProtocolsInternals<'_> {
     /// For so long from now, refuses the calls of unknown protocols as [`Forwarded::Leaving`] does, since the processes
     /// that serve them may have yet to connect.
-    #[doc(hidden)]
     pub fn expect_workers(&self, time: Duration) {
         *self.0.workers_due.lock() = Some(Instant::now() + time);
     }
 
     /// Changes the concurrency of a protocol of calls, when the processes behind it change.
-    #[doc(hidden)]
     pub fn set_concurrency(&self, name: &str, concurrency: usize) {
         if let Some(service) = self.0.service(name) {
             service.set_concurrency(concurrency.max(1));

@@ -77,6 +77,8 @@ pub use metadata::{MAX_METADATA, Metadata, MetadataError, Propagator};
 pub use open::PendingOpen;
 pub use protocol::Protocol;
 pub use protocols::Protocols;
+#[doc(hidden)]
+pub use protocols::internals::ProtocolsInternals;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
 pub use rumormill_codec::{Codec, CodecError, LimitedCodec};

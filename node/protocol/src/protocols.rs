@@ -1,11 +1,14 @@
 //! The handle with which a node serves and calls protocols.
 
+pub(crate) mod internals;
+
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use rumormill_endpoint::Endpoint;
 use rumormill_transport_api::NodeId;
 use tokio::time::{Instant, timeout_at};
 
+use self::internals::ProtocolsInternals;
 use crate::{
     call::{EncodedCall, PendingCall},
     dispatcher::{Dispatcher, JoinObstacle},
@@ -38,7 +41,7 @@ impl Protocols {
         interceptor: Option<Arc<dyn Interceptor>>,
     ) -> Self {
         let dispatcher = Dispatcher::new(endpoint, Propagation(propagator), interceptor);
-        endpoint.set_named_receiver(Arc::<Dispatcher>::downgrade(&dispatcher));
+        endpoint.internals().set_named_receiver(Arc::<Dispatcher>::downgrade(&dispatcher));
         Self(dispatcher)
     }
 
@@ -85,26 +88,6 @@ impl Protocols {
         }
     }
 
-    /// Sets why the cluster does not admit this node, or that it does again. Meanwhile queries and calls to
-    /// services and owners fail with that reason, since this node alone would answer for the whole cluster.
-    #[doc(hidden)]
-    pub fn set_exclusion(&self, reason: Option<Box<str>>) {
-        *self.0.exclusion.write() = reason;
-    }
-
-    /// Sets the function that says why this node has not found its cluster. Only the first call has an effect.
-    #[doc(hidden)]
-    pub fn explain_joining(&self, obstacle: JoinObstacle) {
-        self.0.join_obstacle.get_or_init(|| obstacle);
-    }
-
-    /// Returns the text for an error of what waits for the cluster, while this node has not found that.
-    #[doc(hidden)]
-    pub fn why_not_joined(&self) -> Option<String> {
-        let obstacle = self.0.join_obstacle.get()?()?;
-        Some(format!("this node has not joined its cluster: {obstacle}"))
-    }
-
     /// The counters at this moment.
     pub fn stats(&self) -> Stats {
         self.0.stats()
@@ -116,9 +99,27 @@ impl Protocols {
     }
 }
 
+impl ProtocolsInternals<'_> {
+    /// Sets why the cluster does not admit this node, or that it does again. Meanwhile queries and calls to
+    /// services and owners fail with that reason, since this node alone would answer for the whole cluster.
+    pub fn set_exclusion(&self, reason: Option<Box<str>>) {
+        *self.0.exclusion.write() = reason;
+    }
+
+    /// Sets the function that says why this node has not found its cluster. Only the first call has an effect.
+    pub fn explain_joining(&self, obstacle: JoinObstacle) {
+        self.0.join_obstacle.get_or_init(|| obstacle);
+    }
+
+    /// Returns the text for an error of what waits for the cluster, while this node has not found that.
+    pub fn why_not_joined(&self) -> Option<String> {
+        let obstacle = self.0.join_obstacle.get()?()?;
+        Some(format!("this node has not joined its cluster: {obstacle}"))
+    }
+}
+
 /// The steps of a node's leave. They concern the program's protocols; those of rumormill are served to the end.
-#[doc(hidden)]
-impl Protocols {
+impl ProtocolsInternals<'_> {
     /// Whether any protocol is served, or any call or stream is unfinished.
     pub fn is_in_use(&self) -> bool {
         self.0.is_serving() || self.unfinished_calls() > 0 || self.unfinished_streams() > 0

@@ -22,7 +22,7 @@ struct RawServer(Arc<Endpoint>, fn(&[u8]) -> Vec<u8>);
 
 impl NamedReceiver for RawServer {
     fn on_requests(&self, from: NodeId, _: u64, _: Instant, all: &mut dyn Iterator<Item = Bytes>) {
-        let sender = self.0.named_sender(from).expect("the caller is known");
+        let sender = self.0.internals().named_sender(from).expect("the caller is known");
         for request in all {
             let id = u64::from_be_bytes(*request.first_chunk().expect("a request has an id"));
             sender.send_or_drop(NamedKind::Reply(id), self.1(&request).into());
@@ -34,7 +34,7 @@ impl NamedReceiver for RawServer {
 
 fn serve_raw(peer: &Peer, reply: fn(&[u8]) -> Vec<u8>) -> Arc<RawServer> {
     let server = Arc::new(RawServer(peer.endpoint.clone(), reply));
-    peer.endpoint.set_named_receiver(Arc::<RawServer>::downgrade(&server));
+    peer.endpoint.internals().set_named_receiver(Arc::<RawServer>::downgrade(&server));
     server
 }
 
@@ -187,7 +187,7 @@ fn a_caller_does_not_keep_its_request_while_the_handler_runs() {
 async fn a_damaged_or_oversized_request_is_refused_with_its_cause() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(echo(NAME, MS));
-    let sender = a.endpoint.named_sender(b.id).unwrap();
+    let sender = a.endpoint.internals().named_sender(b.id).unwrap();
     let cases: [(&[u8], &str); 3] = [
         (b"\0\0", "damaged"),
         (b"\0\0\0\x09\x10a\x07\0\x00", "damaged"),

@@ -26,7 +26,7 @@ async fn accepted_calls_finish_and_only_new_ones_of_the_program_are_refused() {
     b.protocols.stop_serving("outer/1");
     let start = Instant::now();
     let drain = async {
-        assert!(b.protocols.drain(start + 60 * SECOND).await);
+        assert!(b.protocols.internals().drain(start + 60 * SECOND).await);
         start.elapsed()
     };
     let (took, refused, own) = tokio::join!(biased; drain, call("inner/1").into_future(), call("rumormill/own/1").into_future());
@@ -54,7 +54,8 @@ async fn streams_of_both_directions_finish_and_new_ones_are_refused() {
     }
     let start = Instant::now();
     let open = a.protocols.open(b.id, "slow/1").into_future();
-    let (has_ended, refused) = tokio::join!(biased; b.protocols.drain(start + 60 * SECOND), open);
+    let internals = b.protocols.internals();
+    let (has_ended, refused) = tokio::join!(biased; internals.drain(start + 60 * SECOND), open);
     assert!(has_ended);
     let refused = refused.unwrap_err();
     assert_eq!((refused.kind(), refused.is_leaving()), (ErrorKind::Busy, true));
@@ -68,8 +69,8 @@ async fn a_queued_call_that_would_outlast_the_drain_is_refused_and_not_begun() {
     let call = || a.protocols.call_bytes(b.id, "echo/1", "").timeout(600 * SECOND).into_future();
     let calls: JoinSet<_> = (0..4).map(|_| call()).collect();
     pause(100 * MS).await;
-    assert!(b.protocols.drain(Instant::now() + 5 * SECOND).await);
-    let work = b.protocols.unfinished_work()["echo/1"];
+    assert!(b.protocols.internals().drain(Instant::now() + 5 * SECOND).await);
+    let work = b.protocols.internals().unfinished_work()["echo/1"];
     assert_eq!((work.refused_calls, work.calls), (2, 0));
     let errors = calls.join_all().await.into_iter().map(|reply| reply.err()?.kind());
     let busy = Some(ErrorKind::Busy);
@@ -86,9 +87,10 @@ async fn streams_that_the_node_opens_meanwhile_do_not_prolong_the_drain() {
         drop(earlier);
         later
     };
-    let drain = b.protocols.drain(Instant::now() + 60 * SECOND);
+    let internals = b.protocols.internals();
+    let drain = internals.drain(Instant::now() + 60 * SECOND);
     let (has_ended, _later) = tokio::join!(biased; drain, replace);
-    assert_eq!((has_ended, b.protocols.unfinished_streams()), (true, 1));
+    assert_eq!((has_ended, b.protocols.internals().unfinished_streams()), (true, 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,7 +109,7 @@ async fn handlers_that_await_the_drain_end_with_it() {
     let poll = tokio::spawn(a.protocols.call_bytes(b.id, "poll/1", "").into_future());
     pause(5 * SECOND).await;
     assert!(!tail.is_finished() && !poll.is_finished());
-    assert!(b.protocols.drain(Instant::now() + 100 * MS).await);
+    assert!(b.protocols.internals().drain(Instant::now() + 100 * MS).await);
     tail.await.unwrap().unwrap();
     poll.await.unwrap().unwrap();
 }
@@ -141,9 +143,9 @@ async fn a_hand_over_ends_the_open_polls_and_later_ones_wait_for_the_leave() {
     };
     let leave = async {
         pause(SECOND).await;
-        b.protocols.set_handed_over(true);
+        b.protocols.internals().set_handed_over(true);
         pause(SECOND).await;
-        assert!(b.protocols.drain(start + 60 * SECOND).await);
+        assert!(b.protocols.internals().drain(start + 60 * SECOND).await);
     };
     tokio::join!(biased; poll_twice, leave);
 }

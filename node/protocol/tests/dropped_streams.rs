@@ -84,9 +84,9 @@ async fn a_drain_waits_for_flushed_bytes_through_an_outage() {
     let (from, to) = open(&a, &b).await;
     network.partition_both("h1", "h2");
     write_and_drop(from, 1000).await;
-    assert!(!a.protocols.drain(Instant::now() + 3 * SECOND).await);
+    assert!(!a.protocols.internals().drain(Instant::now() + 3 * SECOND).await);
     network.heal_both("h1", "h2");
-    assert!(a.protocols.drain(Instant::now() + 30 * SECOND).await);
+    assert!(a.protocols.internals().drain(Instant::now() + 30 * SECOND).await);
     a.protocols.close();
     read_to_reset(to, 1000).await;
 }
@@ -103,8 +103,8 @@ async fn a_drain_waits_for_a_stream_that_a_handler_opens_and_drops_meanwhile() {
         reader
     };
     let leave = async {
-        assert!(a.protocols.drain(Instant::now() + SECOND).await);
-        assert_eq!(a.protocols.unfinished_streams(), 0);
+        assert!(a.protocols.internals().drain(Instant::now() + SECOND).await);
+        assert_eq!(a.protocols.internals().unfinished_streams(), 0);
         a.protocols.close();
     };
     read_to_reset(tokio::join!(hand_over, leave).0, 1000).await;
@@ -120,7 +120,7 @@ async fn the_dropped_streams_of_reserved_protocols_are_neither_awaited_nor_count
     let closed = from.closed();
     network.partition_both("h1", "h2");
     write_and_drop(from, 1000).await;
-    timeout(MS, a.protocols.finish_dropped_streams()).await.unwrap();
+    timeout(MS, a.protocols.internals().finish_dropped_streams()).await.unwrap();
     closed.await;
     assert_eq!(a.protocols.stats().abandoned_streams, 0);
 }
@@ -194,7 +194,7 @@ async fn a_writer_that_flushes_and_drops_streams_waits_for_a_slow_link() {
         pause(MS).await;
     }
     // The link needs 48 s for all of them.
-    assert!(a.protocols.drain(Instant::now() + 10 * SECOND).await);
+    assert!(a.protocols.internals().drain(Instant::now() + 10 * SECOND).await);
     a.protocols.close();
     for reader in readers {
         read_to_reset(reader, 30_000).await;
@@ -219,13 +219,13 @@ async fn a_dropped_stream_gives_up_after_a_minute_without_progress_even_if_its_p
         streams.push(open(&a, &b).await);
     }
     let receiver = Arc::new(AcksNothing(b.endpoint.clone()));
-    b.endpoint.set_named_receiver(Arc::<AcksNothing>::downgrade(&receiver));
+    b.endpoint.internals().set_named_receiver(Arc::<AcksNothing>::downgrade(&receiver));
     let (writers, _readers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
     for writer in writers {
         write_and_drop(writer, 16_000).await;
     }
     let start = Instant::now();
-    timeout(130 * SECOND, a.protocols.finish_dropped_streams()).await.unwrap();
+    timeout(130 * SECOND, a.protocols.internals().finish_dropped_streams()).await.unwrap();
     assert!(start.elapsed() >= 60 * SECOND);
     assert_eq!(a.protocols.stats().abandoned_streams, 20);
 }
@@ -240,7 +240,11 @@ impl NamedReceiver for AcksNothing {
         if message.get_u8() == 1 {
             let stream = message.get_u64() ^ 1;
             let ack = [&[2][..], &stream.to_be_bytes(), &[0; 24]].concat();
-            self.0.named_sender(from).unwrap().send_or_drop(NamedKind::Message, ack.into());
+            self.0
+                .internals()
+                .named_sender(from)
+                .unwrap()
+                .send_or_drop(NamedKind::Message, ack.into());
         }
     }
 }

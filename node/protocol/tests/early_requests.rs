@@ -125,7 +125,7 @@ async fn a_refused_call_runs_no_handler_and_leaves_the_window_to_others() {
 
     b.serve(measure(&runs, Duration::ZERO));
     assert_eq!(round_trips(&a, &b, 2000).await, 1);
-    assert!(!b.protocols.drain(Instant::now() + SECOND).await);
+    assert!(!b.protocols.internals().drain(Instant::now() + SECOND).await);
     refuse(ErrorKind::Busy).await;
     assert_eq!(runs.load(Relaxed), 2);
 }

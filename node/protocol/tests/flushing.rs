@@ -145,5 +145,5 @@ async fn a_conn_that_a_caller_has_written_to_still_times_out() {
     let _call = begin(&a, &b, "hi");
     assert_eq!(frames_out(&a), before + 1);
     pause(7 * SECOND).await;
-    assert_eq!(a.endpoint.live_session(b.id), None);
+    assert_eq!(a.endpoint.internals().live_session(b.id), None);
 }

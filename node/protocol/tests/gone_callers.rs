@@ -96,12 +96,14 @@ async fn each_end_of_a_caller_reaches_its_handler() {
             let calls = [(); 2].map(|()| tokio::spawn(call().into_future()));
             let caller = callers.recv().await.unwrap();
             timeout(after, caller.gone()).await.unwrap_err();
-            let session = a.endpoint.session();
+            let session = a.endpoint.internals().session();
             match end {
                 "drop" => calls.iter().for_each(|call| call.abort()),
-                "fail" => b.endpoint.set_member(a.id, Presence::Failed, session, Bytes::new()),
+                "fail" => {
+                    b.endpoint.internals().set_member(a.id, Presence::Failed, session, Bytes::new())
+                }
                 "leave" => {
-                    b.endpoint.set_member(a.id, Presence::Left, session, Bytes::new());
+                    b.endpoint.internals().set_member(a.id, Presence::Left, session, Bytes::new());
                     a.endpoint.close(SECOND).await;
                 }
                 "remove" => assert!(b.endpoint.remove_peer(a.id)),
@@ -139,7 +141,12 @@ async fn a_caller_that_was_taken_for_failed_learns_that_its_handler_is_dropped()
     let call = a.protocols.call_bytes(b.id, "poll/1", "wait").timeout(600 * SECOND);
     let call = tokio::spawn(call.into_future());
     pause(SECOND).await;
-    b.endpoint.set_member(a.id, Presence::Failed, a.endpoint.session(), Bytes::new());
+    b.endpoint.internals().set_member(
+        a.id,
+        Presence::Failed,
+        a.endpoint.internals().session(),
+        Bytes::new(),
+    );
     assert_eq!(call.await.unwrap().unwrap_err().kind(), Some(ErrorKind::Lost));
 }
 

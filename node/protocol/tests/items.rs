@@ -121,7 +121,11 @@ async fn items_arrive_in_order_and_then_the_end_of_the_handler() {
         pause(20 * SECOND).await;
         let stats = &a.protocols.stats().served[Lines::NAME];
         assert_eq!((stats.ok, stats.failed, stats.panicked, stats.cancelled), (5, 1, 1, 0));
-        assert_eq!(a.protocols.unfinished_streams() + b.protocols.unfinished_streams(), 0);
+        assert_eq!(
+            a.protocols.internals().unfinished_streams()
+                + b.protocols.internals().unfinished_streams(),
+            0
+        );
     }
 }
 
@@ -267,9 +271,9 @@ async fn a_drain_does_not_wait_for_items_that_the_node_reads() {
     serve(&b);
     let request = Lines { count: 1, len: 1, then: Then::Wait };
     let _items = a.protocols.call_stream(b.id, request).await.unwrap();
-    assert!(!a.protocols.is_in_use());
-    assert!(a.protocols.drain(Instant::now() + SECOND).await);
-    assert!(!b.protocols.drain(Instant::now() + SECOND).await);
+    assert!(!a.protocols.internals().is_in_use());
+    assert!(a.protocols.internals().drain(Instant::now() + SECOND).await);
+    assert!(!b.protocols.internals().drain(Instant::now() + SECOND).await);
 }
 
 /// Measures the memory of both nodes for [`IDLE_STREAMS`] whose callers read one item, and wait for the next one.

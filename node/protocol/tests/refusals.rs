@@ -38,7 +38,7 @@ fn candidates(servers: &[Peer]) -> Vec<Candidate> {
 async fn a_caller_that_hears_late_of_a_leave_waits_for_the_next_member() {
     let (caller, servers) = start().await;
     let (service, sender) = service(&caller, &servers[..1]);
-    servers[0].protocols.drain(Instant::now()).await;
+    servers[0].protocols.internals().drain(Instant::now()).await;
     let call = tokio::spawn(service.call_bytes("echo/1", "late").into_future());
     pause(5 * SECOND).await;
     sender.send(None, candidates(&servers[1..]));

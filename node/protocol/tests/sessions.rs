@@ -47,7 +47,7 @@ async fn a_call_that_ends_in_the_queue_of_its_caller_is_never_sent() {
 async fn a_queued_call_to_a_member_that_fails_is_safe_to_repeat() {
     let (a, b) = pair(&network(), "stream").await;
     b.serve(echo("echo/1", Duration::ZERO));
-    let fail = async { a.endpoint.set_member(b.id, Presence::Failed, 1, Bytes::new()) };
+    let fail = async { a.endpoint.internals().set_member(b.id, Presence::Failed, 1, Bytes::new()) };
     let call = a.protocols.call_bytes(b.id, "echo/1", "").into_future();
     let (reply, ()) = tokio::join!(biased; call, fail);
     assert_eq!(reply.unwrap_err().kind(), Some(ErrorKind::Unreachable));
@@ -63,7 +63,12 @@ async fn a_member_that_has_left_is_not_called_until_it_starts_again() {
     let id = b.id;
     let call = || a.protocols.call_bytes(id, "echo/1", "");
     call().await.unwrap();
-    a.endpoint.set_member(id, Presence::Left, b.endpoint.session(), Bytes::new());
+    a.endpoint.internals().set_member(
+        id,
+        Presence::Left,
+        b.endpoint.internals().session(),
+        Bytes::new(),
+    );
     b.endpoint.close(SECOND).await;
     let start = Instant::now();
     assert_eq!(call().await.unwrap_err().kind(), Some(ErrorKind::Unreachable));

@@ -118,7 +118,7 @@ async fn handlers_that_outlast_their_streams_keep_their_places() {
     // This one is repeated while it waits.
     assert!(refused(10 * SECOND).await < 2 * SECOND);
     assert_eq!(started.load(Relaxed), 1);
-    assert_eq!(b.protocols.unfinished_streams(), 1);
+    assert_eq!(b.protocols.internals().unfinished_streams(), 1);
 }
 
 #[tokio::test(start_paused = true)]

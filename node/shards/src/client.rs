@@ -117,7 +117,8 @@ impl ShardClient {
         let head = CallHead { is_lost: false, key };
         let name = protocol_name(name, &self.0.name);
         let put_head = |bytes: &mut _| head.put(bytes);
-        let attempts = self.0.protocols.attempts(name, put_head, request, codec, compression);
+        let attempts =
+            self.0.protocols.internals().attempts(name, put_head, request, codec, compression);
         ShardCall { client: self.clone(), key: key.into(), attempts, call: PhantomData }
     }
 
@@ -168,7 +169,9 @@ impl<C> ShardCall<C> {
             // call to it would then fail as if it had run. But an owner that has been heard since goes first, because
             // a drained host may be switched off.
             let is_alive = |since| {
-                owner.is_some_and(|it| it == client.own || client.protocols.has_heard(it, since))
+                owner.is_some_and(|it| {
+                    it == client.own || client.protocols.internals().has_heard(it, since)
+                })
             };
             let former = client.owners.draining_owner(&self.key, &client.tag);
             let former = former.filter(|(_, since)| !is_lost && !is_alive(*since));
@@ -200,7 +203,7 @@ impl<C> ShardCall<C> {
             failures += 1;
             let next_attempt = retry_at(RETRY, failures);
             if next_attempt >= deadline {
-                let not_joined = client.protocols.why_not_joined();
+                let not_joined = client.protocols.internals().why_not_joined();
                 let reason = if owner.is_some() { NO_HOLDER } else { NO_OWNER };
                 let reason = not_joined.as_deref().unwrap_or(reason);
                 return Err(last_error

@@ -78,8 +78,8 @@ impl<T: Value> Shards<T> {
             partitions,
             placement: announced,
             endpoint: Arc::downgrade(endpoint),
-            runtime: endpoint.runtime().clone(),
-            clock: endpoint.clock(),
+            runtime: endpoint.internals().runtime().clone(),
+            clock: endpoint.internals().clock(),
             state: state.clone(),
             protocols: protocols.clone(),
             owners: client.owners().clone(),
@@ -87,7 +87,7 @@ impl<T: Value> Shards<T> {
                 own,
                 partitions,
                 source.store.is_some(),
-                endpoint.clock().moment_at(Instant::now()),
+                endpoint.internals().clock().moment_at(Instant::now()),
             )),
             source,
             loads: Semaphore::new(loads::MAX_LOADS),
@@ -127,7 +127,7 @@ impl<T: Value> Shards<T> {
             versions.iter().for_each(|it| _ = protocols.stop_serving(&it.protocol_name(&name)));
             return Err(error.into());
         }
-        holder.clone().spawn(endpoint.pausable(boxed(stay_awake(holder.clone()))));
+        holder.clone().spawn(endpoint.internals().pausable(boxed(stay_awake(holder.clone()))));
         let task = boxed(run(StopOnDrop(holder.clone())));
         Ok((Self { holder: holder.clone(), client }, holder, task))
     }

@@ -28,7 +28,7 @@ pub(crate) fn serve_confirmations(protocols: &Protocols, owners: &Owners) {
         let has_tag = owners.has_tag(caller.node(), &String::from_utf8_lossy(&tag));
         if has_tag { Err(Bytes::new()) } else { Ok(Bytes::new()) }
     };
-    if !protocols.serves(PROTOCOL) {
+    if !protocols.internals().serves(PROTOCOL) {
         // It fails only if another client was faster, or the node has ended.
         drop(protocols.serve(Protocol::bytes(PROTOCOL, owners.clone(), handler).reserved()));
     }
@@ -230,8 +230,9 @@ async fn confirmations<T>(holder: &Holder<T>) {
 /// Returns the clients whose calls may be on their way.
 fn clients<T>(holder: &Holder<T>) -> Vec<NodeId> {
     let Some(endpoint) = holder.endpoint.upgrade() else { return Vec::new() };
-    let is_client =
-        |node| endpoint.peer_features(node).is_some_and(|it| it.contains(Features::IS_CLIENT));
+    let is_client = |node| {
+        endpoint.internals().peer_features(node).is_some_and(|it| it.contains(Features::IS_CLIENT))
+    };
     let was_heard = |node| endpoint.peer_status(node)?.last_heard.filter(|ago| *ago < LATE_TIMEOUT);
     let peers = endpoint.peers().into_iter().filter(|peer| is_client(peer.node));
     peers.filter(|it| it.is_connected || was_heard(it.node).is_some()).map(|it| it.node).collect()

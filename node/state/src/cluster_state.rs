@@ -1,5 +1,7 @@
 //! The handle with which a program writes the state of its node, and reads that of all members.
 
+pub(crate) mod internals;
+
 use std::{
     fmt,
     future::pending,
@@ -16,6 +18,7 @@ use rumormill_protocol::{Protocols, ServeError, ServiceClient};
 use rumormill_transport_api::NodeId;
 use tokio::sync::{SetOnce, watch};
 
+use self::internals::ClusterStateInternals;
 use crate::{
     changes::{KeyChanges, MemberChanges},
     driver::Driver,
@@ -103,37 +106,7 @@ impl ClusterState {
                 return Err(StateError::Excluded(why));
             }
         }
-        self.apply(edit)
-    }
-
-    /// As [`update`](Self::update), even while the cluster does not admit this node. A reload needs that, since
-    /// it may bring the ticket that does.
-    #[doc(hidden)]
-    pub fn apply(&self, mut edit: Edit) -> Result<(), StateError> {
-        if self.driver.is_leaving.load(SeqCst) {
-            edit.set_readiness(Readiness::Draining);
-        }
-        if self.driver.peek(|replica| {
-            edit.changes_of(replica.local()).is_ok_and(|changes| changes.is_empty())
-        }) {
-            return Ok(());
-        }
-        if self.driver.is_closed() {
-            return Err(StateError::Closed);
-        }
-        self.driver.with(|replica, _| {
-            replica.update(&edit)?;
-            self.driver.zone.set(replica.local().tag("zone"));
-            let is_draining = replica.local().readiness() == Readiness::Draining;
-            self.is_draining.send_if_modified(|was| mem::replace(was, is_draining) != is_draining);
-            Ok(())
-        })
-    }
-
-    /// Returns the error that [`update`](Self::update) would, and changes nothing.
-    #[doc(hidden)]
-    pub fn check(&self, edit: &Edit) -> Result<(), StateError> {
-        self.driver.peek(|replica| replica.edited(edit)).map(drop)
+        self.internals().apply(edit)
     }
 
     /// Sets one key of this node: see [`Edit::set`].
@@ -240,44 +213,9 @@ impl ClusterState {
         }
     }
 
-    /// As [`synced`](Self::synced), but waits only for the tags and the readiness of large states.
-    #[doc(hidden)]
-    pub async fn tags_synced(&self) {
-        if !self.driver.synced().await {
-            pending().await
-        }
-    }
-
     /// Assigns keys to the ready members, and follows their changes. This is no lock: see [`Owners`].
     pub fn owners(&self, placement: Placement) -> Owners {
         self.followed.lock().get(Observer::Member(self.driver.clone()), placement)
-    }
-
-    /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
-    #[doc(hidden)]
-    pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
-        self.followed.lock().named(name).map(|table| table.current())
-    }
-
-    /// Returns the rules of a placement, if the program follows one with this name.
-    #[doc(hidden)]
-    pub fn followed_placement(&self, name: &str) -> Option<Placement> {
-        self.followed.lock().named(name).map(|table| table.placement.clone())
-    }
-
-    /// As [`owners`](Self::owners), for a placement that does not count as one of the program.
-    #[doc(hidden)]
-    pub fn unlisted_owners(&self, placement: Placement) -> Owners {
-        self.followed.lock().get_unlisted(Observer::Member(self.driver.clone()), placement)
-    }
-
-    /// Returns the partition of a key, and the owners that it has once the present members have settled.
-    #[doc(hidden)]
-    pub fn locate(&self, placement: &Placement, key: &[u8]) -> (u32, Vec<NodeId>) {
-        let view = self.view();
-        let own = Observer::Member(self.driver.clone()).node();
-        placement
-            .locate(key, &placement.reached_candidates(&view, &self.driver.reach.borrow(), own))
     }
 
     /// Returns a client that calls any ready member that matches a selector, and follows their changes.
@@ -296,29 +234,90 @@ impl ClusterState {
         Shared::start(self.driver.clone(), name)
     }
 
+    /// The counters at this moment.
+    pub fn stats(&self) -> Stats {
+        self.driver.peek(|replica| replica.stats())
+    }
+}
+
+impl ClusterStateInternals<'_> {
+    /// As [`update`](Self::update), even while the cluster does not admit this node. A reload needs that, since
+    /// it may bring the ticket that does.
+    pub fn apply(&self, mut edit: Edit) -> Result<(), StateError> {
+        if self.driver.is_leaving.load(SeqCst) {
+            edit.set_readiness(Readiness::Draining);
+        }
+        if self.driver.peek(|replica| {
+            edit.changes_of(replica.local()).is_ok_and(|changes| changes.is_empty())
+        }) {
+            return Ok(());
+        }
+        if self.driver.is_closed() {
+            return Err(StateError::Closed);
+        }
+        self.driver.with(|replica, _| {
+            replica.update(&edit)?;
+            self.driver.zone.set(replica.local().tag("zone"));
+            let is_draining = replica.local().readiness() == Readiness::Draining;
+            self.is_draining.send_if_modified(|was| mem::replace(was, is_draining) != is_draining);
+            Ok(())
+        })
+    }
+
+    /// Returns the error that [`update`](Self::update) would, and changes nothing.
+    pub fn check(&self, edit: &Edit) -> Result<(), StateError> {
+        self.driver.peek(|replica| replica.edited(edit)).map(drop)
+    }
+
+    /// As [`synced`](Self::synced), but waits only for the tags and the readiness of large states.
+    pub async fn tags_synced(&self) {
+        if !self.driver.synced().await {
+            pending().await
+        }
+    }
+
+    /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
+    pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
+        self.followed.lock().named(name).map(|table| table.current())
+    }
+
+    /// Returns the rules of a placement, if the program follows one with this name.
+    pub fn followed_placement(&self, name: &str) -> Option<Placement> {
+        self.followed.lock().named(name).map(|table| table.placement.clone())
+    }
+
+    /// As [`owners`](Self::owners), for a placement that does not count as one of the program.
+    pub fn unlisted_owners(&self, placement: Placement) -> Owners {
+        self.followed.lock().get_unlisted(Observer::Member(self.driver.clone()), placement)
+    }
+
+    /// Returns the partition of a key, and the owners that it has once the present members have settled.
+    pub fn locate(&self, placement: &Placement, key: &[u8]) -> (u32, Vec<NodeId>) {
+        let view = self.view();
+        let own = Observer::Member(self.driver.clone()).node();
+        placement
+            .locate(key, &placement.reached_candidates(&view, &self.driver.reach.borrow(), own))
+    }
+
     /// Makes this node drain for good.
-    #[doc(hidden)]
     pub fn announce_drain(&self) {
         self.driver.is_leaving.store(true, SeqCst);
         self.set_readiness(Readiness::Draining).unwrap_or_default();
     }
 
     /// Follows whether the readiness of this node is `Draining`.
-    #[doc(hidden)]
     pub fn watch_draining(&self) -> watch::Receiver<bool> {
         self.is_draining.subscribe()
     }
 
     /// Waits until the members that this node pushes its state to have it. Returns how long they then take
     /// to move keys. Cancel-safe.
-    #[doc(hidden)]
     pub async fn pushed(&self) -> Duration {
         self.driver.pushed().await;
         self.followed.lock().longest_settle()
     }
 
     /// Waits until this node, which drains, has no key in any of its [`Owners`]. Cancel-safe.
-    #[doc(hidden)]
     pub async fn keys_moved(&self) {
         let tables: Vec<_> = self.followed.lock().listed().collect();
         for table in tables {
@@ -327,7 +326,6 @@ impl ClusterState {
     }
 
     /// Refuses further changes of the state and of shared values, as after a leave.
-    #[doc(hidden)]
     pub fn refuse_changes(&self) {
         self.driver.refuses_changes.store(true, SeqCst);
     }
@@ -335,24 +333,16 @@ impl ClusterState {
     /// Waits until the state and the shared values have delivered the changes that they have accepted so
     /// far, or have given up on members that do not reply. On a slow link that takes long, so the caller
     /// sets a deadline. Cancel-safe.
-    #[doc(hidden)]
     pub async fn flushed(&self) {
         self.driver.flushed().await;
     }
 
-    /// The counters at this moment.
-    pub fn stats(&self) -> Stats {
-        self.driver.peek(|replica| replica.stats())
-    }
-
     /// As [`watch_members`](Self::watch_members), but asks no member for its state.
-    #[doc(hidden)]
     pub fn watch_known(&self) -> (View, MemberChanges) {
         MemberChanges::start(self.driver.passive_views(), Selector::default())
     }
 
     /// Returns the tags and the readiness that have arrived, and asks no member for them.
-    #[doc(hidden)]
     pub fn known_state(&self, node: NodeId) -> Option<MemberState> {
         if node == self.driver.node {
             return Some(self.local());
@@ -362,14 +352,12 @@ impl ClusterState {
 
     /// Asks the live members whose state has not arrived for it, and waits until [`known_state`](Self::known_state)
     /// has their replies. Unlike a view, this causes no traffic between other members. Cancel-safe.
-    #[doc(hidden)]
     pub async fn look(&self) {
         self.driver.with(|replica, _| replica.look());
         self.driver.until(Replica::has_looked).await;
     }
 
     /// As [`known_state`](Self::known_state), but also for another member that has failed in the last minutes.
-    #[doc(hidden)]
     pub fn last_state(&self, node: NodeId) -> Option<MemberState> {
         self.driver.peek(|replica| replica.last_summary(node).cloned())
     }

@@ -122,21 +122,23 @@ impl Driver {
         let node = endpoint.node();
         let signer = Arc::downgrade(endpoint);
         let sign = move |digest: &[u8; 32]| {
-            signer.upgrade().map_or([0; SIGNATURE_LEN], |endpoint| endpoint.sign(PURPOSE, digest))
+            signer
+                .upgrade()
+                .map_or([0; SIGNATURE_LEN], |endpoint| endpoint.internals().sign(PURPOSE, digest))
         };
         let replica = Replica::new(node, endpoint.cluster(), Box::new(sign), rng)
             .with_limits(max_local, max_total);
         let (own, others) = gossip.watch_records();
-        let membership = Membership { own, others, degraded: gossip.watch_degraded() };
+        let membership = Membership { own, others, degraded: gossip.internals().watch_degraded() };
         let driver = Arc::new(Self {
             node,
             protocols: protocols.clone(),
             timeout,
-            zone: gossip.zone_setter(),
-            reach: gossip.watch_reach(),
-            exclusion: gossip.watch_exclusion(),
+            zone: gossip.internals().zone_setter(),
+            reach: gossip.internals().watch_reach(),
+            exclusion: gossip.internals().watch_exclusion(),
             #[cfg(feature = "typed")]
-            unheard_changes: gossip.unheard_changes().clone(),
+            unheard_changes: gossip.internals().unheard_changes().clone(),
             endpoint: Arc::downgrade(endpoint),
             exchange: Exchange::new(CALLS, STREAMS, MAX_MESSAGE).with_max_streams(MAX_STREAMS),
             large_exchange: Exchange::new(LARGE_CALLS, LARGE_STREAMS, MAX_MESSAGE)
@@ -364,7 +366,9 @@ impl Driver {
     }
 
     fn is_connected(&self, node: NodeId) -> bool {
-        self.endpoint.upgrade().is_some_and(|endpoint| endpoint.live_session(node).is_some())
+        self.endpoint
+            .upgrade()
+            .is_some_and(|endpoint| endpoint.internals().live_session(node).is_some())
     }
 
     fn on_request(&self, from: NodeId, request: Bytes) -> Option<Bytes> {

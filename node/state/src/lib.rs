@@ -56,6 +56,8 @@ mod wire;
 
 pub use changes::{KeyChange, KeyChanges, MemberChange, MemberChanges, Removal};
 pub use cluster_state::ClusterState;
+#[doc(hidden)]
+pub use cluster_state::internals::ClusterStateInternals;
 pub use edit::{Edit, parse_tag};
 pub use error::{SelectorError, StateError};
 pub use hand_over::{HandOver, LocalPartitions};

@@ -65,11 +65,11 @@ impl Mirror {
             protocols: protocols.clone(),
             zone: tags.get(ZONE_TAG).cloned(),
             state: Mutex::default(),
-            services: Mutex::new(Services::new(Some(endpoint.session()))),
+            services: Mutex::new(Services::new(Some(endpoint.internals().session()))),
             followed: Mutex::default(),
             changed: Signal::default(),
             closed: Signal::default(),
-            runtime: endpoint.runtime().clone(),
+            runtime: endpoint.internals().runtime().clone(),
         }))
     }
 

@@ -24,7 +24,7 @@ impl<'a> Convergence<'a> {
 
     fn looking(&self) -> Option<String> {
         self.0.iter().find_map(|(name, node, _)| {
-            Some(format!("{name}: {}", node.protocols().why_not_joined()?))
+            Some(format!("{name}: {}", node.protocols().internals().why_not_joined()?))
         })
     }
 
@@ -51,7 +51,7 @@ impl<'a> Convergence<'a> {
     fn other_summary(&self) -> Option<String> {
         self.0.iter().find_map(|(owner, member, first)| {
             let present = member.state().local();
-            let knows = |node: &Node| match node.state().known_state(member.id()) {
+            let knows = |node: &Node| match node.state().internals().known_state(member.id()) {
                 Some(known) => has_caught_up(&known, first, &present),
                 None => first.is_empty(),
             };

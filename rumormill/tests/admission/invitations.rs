@@ -93,7 +93,8 @@ async fn a_name_has_one_holder_until_that_is_removed() {
 fn invited_endpoint(machines: &Machines, inviter: &Node) -> Arc<Endpoint> {
     let (key, issuer) =
         (SecretKey::generate(), SecretKey::load(machines.dir("a").path().join("issuer.key")));
-    let ticket = inviter.endpoint().sign_invitation(&issuer.unwrap(), key.node(), u64::MAX);
+    let ticket =
+        inviter.endpoint().internals().sign_invitation(&issuer.unwrap(), key.node(), u64::MAX);
     let config = Config { ticket, ..Config::new("c", Admission::Open) };
     Endpoint::start(machines.registry("invited").into(), key, config).unwrap().0.into()
 }

@@ -243,7 +243,7 @@ async fn the_tags_of_a_member_outlast_its_failure() {
     fleet.pass(30).await;
     let state = fleet.node("a").state();
     assert!(state.of(id).is_none());
-    assert_eq!(state.last_state(id).unwrap().tag("role"), Some("db"));
+    assert_eq!(state.internals().last_state(id).unwrap().tag("role"), Some("db"));
 }
 
 #[tokio::test(start_paused = true)]

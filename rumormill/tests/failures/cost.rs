@@ -145,6 +145,6 @@ async fn a_starved_node_that_is_cut_off_gives_up_its_keys() {
 fn assert_complete(nodes: &[Node]) {
     for node in nodes {
         assert_eq!(node.gossip().live_members().len(), nodes.len() - 1);
-        assert_eq!(node.gossip().incidents().drops, 0);
+        assert_eq!(node.gossip().internals().incidents().drops, 0);
     }
 }

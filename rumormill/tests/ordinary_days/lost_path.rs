@@ -59,6 +59,6 @@ async fn run(seed: u64) {
     assert_eq!(failed, 0, "SEED={seed}");
     for node in &nodes {
         assert_eq!(node.gossip().live_members().len(), nodes.len() - 1, "SEED={seed}");
-        assert_eq!(node.gossip().incidents().drops, 0, "SEED={seed}");
+        assert_eq!(node.gossip().internals().incidents().drops, 0, "SEED={seed}");
     }
 }

@@ -6,7 +6,7 @@ use rumormill_transport_api::NodeId;
 
 use crate::{
     admission::{Admission, Denied, Ticket},
-    endpoint::Endpoint,
+    endpoint::{Endpoint, internals::EndpointInternals},
     shared::admit::SERIAL,
 };
 
@@ -19,8 +19,7 @@ impl Endpoint {
 }
 
 /// For gossip and for the admission of a node.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Like [`admits`](Self::admits), for a ticket whose signature was verified before. It checks what
     /// changes: the issuers, the revocations and the date.
     ///

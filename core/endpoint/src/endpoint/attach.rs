@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     conn::run_connection,
-    endpoint::Endpoint,
+    endpoint::internals::EndpointInternals,
     error::Error,
     features::Features,
     frame::Lane,
@@ -20,8 +20,7 @@ use crate::{
 };
 
 /// For the relays of gossip.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Whether this endpoint uses conns that another member relays. A relay can read frames that are
     /// only signed, so a [confidential](crate::Config::confidential) endpoint that signs all frames
     /// does not.

@@ -7,7 +7,7 @@ use rumormill_transport_api::{Addr, Delivery, Error as TransportError, NodeId, T
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    endpoint::Endpoint,
+    endpoint::internals::EndpointInternals,
     error::Error,
     link::{Link, Scope},
     peer::{Peer, conns::ConnRole, dialer::DialReason, watch::StreamEnd},
@@ -75,12 +75,11 @@ enum Reaction {
     Other,
 }
 
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Probes the conns of a peer, and dials it if none answers within `timeout`. A dial of a stream
     /// ends before the handshake. The whole check takes at most 50 times the timeout. Cancel-safe.
     ///
     /// With `identify`, it also finds a node that has taken the peer's address.
-    #[doc(hidden)]
     pub async fn check_peer_with(
         &self,
         node: NodeId,
@@ -99,7 +98,6 @@ impl Endpoint {
 
     /// Whether a peer that has refused a dial accepts one now. Silence counts as a further refusal after twice
     /// the timeout, since machines report only a few closed ports. Cancel-safe.
-    #[doc(hidden)]
     pub async fn accepts_again(&self, node: NodeId, identify: Identify, timeout: Duration) -> bool {
         let Some(peer) = self.inner.peer(node) else { return false };
         let until = Instant::now() + timeout.saturating_mul(REDIAL_TIMEOUTS);
@@ -108,7 +106,6 @@ impl Endpoint {
 
     /// Whether one of these peers accepts a new dial. Each gets `timeout` before the next one is dialled.
     /// Cancel-safe.
-    #[doc(hidden)]
     pub async fn any_accepts(&self, nodes: &[NodeId], timeout: Duration) -> bool {
         let peers: Vec<_> = nodes.iter().filter_map(|node| self.inner.peer(*node)).collect();
         let until = Instant::now() + timeout.saturating_mul(DIAL_TIMEOUTS);
@@ -121,7 +118,6 @@ impl Endpoint {
 
     /// Whether one of these addresses of this node refuses a stream within `timeout`, as behind a firewall
     /// that rejects. Cancel-safe.
-    #[doc(hidden)]
     pub async fn is_refused_at(&self, addrs: &[Addr], timeout: Duration) -> bool {
         let inner = &self.inner;
         let is_stream = |addr: &&Addr| {
@@ -146,14 +142,12 @@ impl Endpoint {
 
     /// Whether a port for streams over datagrams, such as that of QUIC, is reported closed within `timeout`.
     /// Other transports send nothing for this. Cancel-safe.
-    #[doc(hidden)]
     pub async fn has_closed_port(&self, node: NodeId, timeout: Duration) -> bool {
         let Some(peer) = self.inner.peer(node) else { return false };
         self.inner.find_closed_ports(&peer, timeout).await
     }
 
     /// The same for one address, whose ordinary dials only time out. Returns the refusal. Cancel-safe.
-    #[doc(hidden)]
     pub async fn refusal_of_port(&self, addr: &Addr, timeout: Duration) -> Option<Error> {
         let transport = self.inner.transport(addr).ok()?;
         if transport.caps().delivery != Delivery::Stream {

@@ -4,21 +4,20 @@ use bytes::Bytes;
 use rumormill_transport_api::NodeId;
 
 use crate::{
-    endpoint::Endpoint,
+    endpoint::internals::EndpointInternals,
     error::SendError,
     flow::{Arriving, Flow, Receipt},
     frame::{Class, Lane, Payload},
     peer::report::PeerReport,
 };
 
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Queues a message of gossip as [`send_over_stream`](Self::send_over_stream) does.
     ///
     /// The `receipt` reports when the peer has acked the message, or it is given up.
     ///
     /// # Errors
     /// [`SendError`]; the message was not queued.
-    #[doc(hidden)]
     pub fn send_in_flow(
         &self,
         to: NodeId,
@@ -34,19 +33,16 @@ impl Endpoint {
     }
 
     /// Returns the report on a peer.
-    #[doc(hidden)]
     pub fn peer_report(&self, node: NodeId) -> PeerReport {
         PeerReport(self.inner.peer(node))
     }
 
     /// Waits until a conn has taken a message of such a flow. Only one task may wait. Cancel-safe.
-    #[doc(hidden)]
     pub async fn gossip_taken(&self) {
         self.inner.shared.gossip_flows.taken().await;
     }
 
     /// Returns what is under way to this node in such flows; `None` if no peer shows a backlog.
-    #[doc(hidden)]
     pub fn gossip_arriving(&self) -> Option<Arriving> {
         self.inner.shared.gossip_flows.arriving()
     }

@@ -4,11 +4,10 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use rumormill_transport_api::{Addr, Delivery, NodeId};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::internals::EndpointInternals;
 
 /// For nodes and gossip.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Sets all IP addresses of this host, including those of interfaces that are down. Call it once the
     /// endpoint listens, and whenever they may have changed.
     pub fn set_local_ips(&self, ips: impl IntoIterator<Item = IpAddr>) {

@@ -5,14 +5,13 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use rumormill_transport_api::HostPort;
 
 use crate::{
-    endpoint::Endpoint,
+    endpoint::internals::EndpointInternals,
     link::{Link, Scope},
     peer::Peer,
 };
 
 /// For the addresses that a node advertises.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Returns those of this machine's IP addresses that have a conn with a live member on another machine.
     pub fn ips_with_members(&self, own_ips: &[IpAddr]) -> BTreeSet<IpAddr> {
         // A member on this machine reaches each of its addresses, which proves nothing.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     conn::in_use::InUse,
-    endpoint::{Endpoint, PeerInfo},
+    endpoint::{PeerInfo, internals::EndpointInternals},
     error::RequestError,
     handshake::goal::Goal,
     link::Scope,
@@ -23,8 +23,7 @@ use crate::{
 };
 
 /// For gossip and clients.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Whether the addresses of a peer were set or dialled, and it was not removed since.
     pub fn has_addrs(&self, node: NodeId) -> bool {
         self.inner.peer(node).is_some_and(|peer| !peer.is_inbound_only())

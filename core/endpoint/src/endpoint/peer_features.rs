@@ -2,11 +2,10 @@
 
 use rumormill_transport_api::NodeId;
 
-use crate::{endpoint::Endpoint, features::Features};
+use crate::{endpoint::internals::EndpointInternals, features::Features};
 
 /// For the layers above, whose messages depend on the version of a peer.
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Returns the features of a peer; `None` if it has neither stated nor advertised any yet.
     pub fn peer_features(&self, node: NodeId) -> Option<Features> {
         self.inner.peer(node)?.features()

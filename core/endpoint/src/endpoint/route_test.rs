@@ -15,7 +15,7 @@ use tracing::debug;
 
 use self::conns::OwnConn;
 use crate::{
-    endpoint::Endpoint,
+    endpoint::internals::EndpointInternals,
     error::{Error, NoPeer, dial::dial_problem},
     handshake::{
         conn::HandshakeConn,
@@ -56,8 +56,7 @@ enum Source {
     Listener,
 }
 
-#[doc(hidden)]
-impl Endpoint {
+impl EndpointInternals<'_> {
     /// Tests the route to an address. With a `member`, that is the node which has to answer, and a new address is
     /// subject to [`Config::reach`](crate::Config::reach). Cancel-safe.
     pub fn test_route<'a>(

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rumormill_transport_api::{Caps, Delivery, NodeId};
 
 use crate::{
-    endpoint::Endpoint,
+    endpoint::{Endpoint, internals::EndpointInternals},
     error::SendError,
     frame::{Class, Kind, Lane, Payload},
 };
@@ -28,22 +28,6 @@ impl Endpoint {
         self.send_in(to, class.lane(), Payload::message(class, message))
     }
 
-    /// Like [`send`](Self::send), but over a stream if one is available, however short the message
-    /// is. `Ok` means queued, not arrived.
-    ///
-    /// # Errors
-    /// [`SendError`]; the message was not queued.
-    #[doc(hidden)]
-    pub fn send_over_stream(
-        &self,
-        to: NodeId,
-        class: Class,
-        message: impl Into<Bytes>,
-    ) -> Result<(), SendError> {
-        let lane = if class == Class::Bulk { Lane::Bulk } else { Lane::Heavy };
-        self.send_in(to, lane, Payload::message(class, message))
-    }
-
     /// Queues a payload in a lane, and requests a conn if none carries the lane.
     pub(crate) fn send_in(
         &self,
@@ -63,5 +47,22 @@ impl Endpoint {
             }
             outbox.push(lane, payload)
         })
+    }
+}
+
+impl EndpointInternals<'_> {
+    /// Like [`send`](Self::send), but over a stream if one is available, however short the message
+    /// is. `Ok` means queued, not arrived.
+    ///
+    /// # Errors
+    /// [`SendError`]; the message was not queued.
+    pub fn send_over_stream(
+        &self,
+        to: NodeId,
+        class: Class,
+        message: impl Into<Bytes>,
+    ) -> Result<(), SendError> {
+        let lane = if class == Class::Bulk { Lane::Bulk } else { Lane::Heavy };
+        self.send_in(to, lane, Payload::message(class, message))
     }
 }

@@ -2,7 +2,7 @@
 
 use rumormill_primitives::task::Boxed;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, internals::EndpointInternals};
 
 impl Endpoint {
     /// Stops all tasks of an endpoint that has a seed, and those of [`pausable`](Self::pausable).
@@ -16,9 +16,10 @@ impl Endpoint {
     pub fn resume_tasks(&self) {
         self.inner.tasks.gate.iter().for_each(|gate| gate.resume());
     }
+}
 
+impl EndpointInternals<'_> {
     /// Returns a task that is paused together with those of the endpoint.
-    #[doc(hidden)]
     pub fn pausable(&self, task: Boxed<()>) -> Boxed<()> {
         match &self.inner.tasks.gate {
             Some(gate) => gate.clone().wrap(task),

@@ -186,7 +186,7 @@ async fn a_message_to_an_id_does_not_reach_the_next_node_at_its_address() {
     recv(&mut inbox).await;
     former.close(SECOND).await;
     let (_next, mut inbox) = start(on(&network, "receiver", "datagram")).await;
-    sender.send_over_stream(former.node(), Class::Gossip, "private").unwrap();
+    sender.internals().send_over_stream(former.node(), Class::Gossip, "private").unwrap();
     pass(10 * SECOND).await;
     sender.send_to(&addr(RECEIVER), "public").unwrap();
     assert_eq!(recv(&mut inbox).await.bytes, "public");

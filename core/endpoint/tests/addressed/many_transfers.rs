@@ -196,6 +196,7 @@ async fn a_receipt_waits_for_the_ack_and_not_for_the_buffer() {
         let message = Bytes::from(vec![0; len]);
         let (receipt, tracker) = Receipt::new();
         sender
+            .internals()
             .send_in_flow(receiver.node(), Flow::DEFAULT, message.clone(), Some(receipt))
             .unwrap();
         pass(150 * MS).await;
@@ -282,7 +283,7 @@ async fn disturb_link(network: Network, sender: Arc<Endpoint>, mut rng: StdRng) 
 }
 
 fn cut(sender: &Endpoint) {
-    sender.close_conns_at(&[ip(sender)]);
+    sender.internals().close_conns_at(&[ip(sender)]);
 }
 
 fn ip(sender: &Endpoint) -> IpAddr {

@@ -155,7 +155,7 @@ async fn a_push_outlasts_conns_that_are_cut_while_the_inbox_is_full() {
             for (side, first) in [(&receiver, 0), (&sender, 1500)] {
                 let delivered = || receiver.snapshot().class(Class::Bulk).delivered;
                 until(|| delivered() == u64::from(first) + 4).await;
-                side.close_conns_at(&[Ipv4Addr::LOCALHOST.into()]);
+                side.internals().close_conns_at(&[Ipv4Addr::LOCALHOST.into()]);
                 soon(read(&mut inbox, first..first + 1500, Duration::ZERO)).await;
             }
         };

@@ -65,7 +65,9 @@ async fn pair(at: &str, signing: Signing, features: [Features; 2]) -> [Endpoint;
         let config = Config { signing, ..config() };
         Endpoint::start(registry.clone(), key(seed), config).expect("a good config").0
     });
-    pair.iter().zip(features).for_each(|(endpoint, features)| endpoint.mask_features(features));
+    pair.iter()
+        .zip(features)
+        .for_each(|(endpoint, features)| endpoint.internals().mask_features(features));
     pair[1].listen(&addr(at)).await.expect("listening");
     pair
 }
@@ -129,7 +131,7 @@ async fn an_outdated_listener_is_refused_with_one_warning() {
 async fn the_test_of_a_route_names_an_outdated_listener() {
     for at in [STREAM, DATAGRAM] {
         let [new, _old] = pair(at, Signing::UnlessSecure, [Features::SUPPORTED, outdated()]).await;
-        let report = new.test_route(&addr(at), None).await;
+        let report = new.internals().test_route(&addr(at), None).await;
         assert_eq!((report.node, report.problem.as_deref()), (None, Some(ADVICE)));
     }
 }
@@ -181,10 +183,10 @@ async fn gossip_that_waits_for_a_peer_is_dropped_if_it_was_rolled_back() {
     victim.endpoint.set_peer_addrs(node, vec![addr("mem://gone:1")]).expect("room");
     // Any bit that the offer lacks stands for a feature of a later version.
     let later = Features::SUPPORTED.union(Features::IS_DEGRADED);
-    victim.endpoint.set_advertised_features(node, 1, later);
+    victim.endpoint.internals().set_advertised_features(node, 1, later);
     victim.endpoint.send(node, Class::Control, "a new kind").expect("room");
     let mut peer = connect(&victim, 2).await;
-    let connected = || victim.endpoint.peer_features(node) == Some(Features::REQUIRED);
+    let connected = || victim.endpoint.internals().peer_features(node) == Some(Features::REQUIRED);
     until(connected, || victim.endpoint.snapshot()).await;
     victim.endpoint.send(node, Class::Control, "an old kind").expect("room");
     assert_eq!(next_payload(&mut peer, Kind::Message).await.expect("a message"), "an old kind");
@@ -232,18 +234,18 @@ async fn a_peer_that_is_rolled_back_in_the_middle_of_a_message_gets_it_whole() {
     let (endpoint, node) = (&victim.endpoint, newer.node());
     newer.set_peer_addrs(endpoint.node(), vec![addr(STREAM)]).unwrap();
     newer.send(endpoint.node(), Class::Bulk, "first").unwrap();
-    until(|| endpoint.peer_features(node).is_some(), || endpoint.snapshot()).await;
+    until(|| endpoint.internals().peer_features(node).is_some(), || endpoint.snapshot()).await;
     endpoint.send(node, Class::Bulk, vec![7; LEN]).unwrap();
     let sent = || endpoint.snapshot().transport("mem").unwrap().bytes_out;
     until(|| sent() > 100_000, || endpoint.snapshot()).await;
     let (older, mut inboxes) = Endpoint::start(victim.registry.clone(), key(3), config()).unwrap();
-    older.mask_features(Features::REQUIRED);
+    older.internals().mask_features(Features::REQUIRED);
     drop(newer);
     older.set_peer_addrs(endpoint.node(), vec![addr(STREAM)]).unwrap();
     older.send(endpoint.node(), Class::Bulk, "second").unwrap();
     let message = tokio::time::timeout(Duration::from_secs(60), inboxes.bulk.recv()).await;
     assert_eq!(message.unwrap().map(|message| message.bytes.len()), Some(LEN));
-    assert_eq!(endpoint.peer_features(node), Some(Features::REQUIRED));
+    assert_eq!(endpoint.internals().peer_features(node), Some(Features::REQUIRED));
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,21 +253,25 @@ async fn advertised_features_stand_in_until_a_handshake_with_their_session() {
     let victim = Victim::at(&[STREAM]).await;
     let (endpoint, node) = (&victim.endpoint, key(3).node());
     endpoint.set_peer_addrs(node, vec![addr("mem://nowhere")]).unwrap();
-    endpoint.set_advertised_features(node, 1, Features::NONE);
-    assert_eq!(endpoint.peer_features(node), Some(Features::NONE));
-    endpoint.set_advertised_features(node, 1, Features::SUPPORTED);
-    assert_eq!(endpoint.peer_features(node), Some(Features::SUPPORTED));
+    endpoint.internals().set_advertised_features(node, 1, Features::NONE);
+    assert_eq!(endpoint.internals().peer_features(node), Some(Features::NONE));
+    endpoint.internals().set_advertised_features(node, 1, Features::SUPPORTED);
+    assert_eq!(endpoint.internals().peer_features(node), Some(Features::SUPPORTED));
     let peer = connect(&victim, 1).await;
-    until(|| endpoint.live_session(node).is_some(), || endpoint.snapshot()).await;
-    endpoint.set_advertised_features(node, 2, Features::CRASHES);
+    until(|| endpoint.internals().live_session(node).is_some(), || endpoint.snapshot()).await;
+    endpoint.internals().set_advertised_features(node, 2, Features::CRASHES);
     assert_eq!(
-        endpoint.peer_features(node),
+        endpoint.internals().peer_features(node),
         Some(Features::REQUIRED),
         "the handshake owns the fact"
     );
     drop(peer);
-    until(|| endpoint.live_session(node).is_none(), || endpoint.snapshot()).await;
-    assert_eq!(endpoint.peer_features(node), Some(Features::CRASHES), "it has restarted");
+    until(|| endpoint.internals().live_session(node).is_none(), || endpoint.snapshot()).await;
+    assert_eq!(
+        endpoint.internals().peer_features(node),
+        Some(Features::CRASHES),
+        "it has restarted"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -118,7 +118,7 @@ impl Pair {
             let started =
                 Endpoint::start(registry.into(), key(own), config).expect("a good config");
             if kind == Kind::SecureAndOld {
-                started.0.mask_features(Features::REQUIRED);
+                started.0.internals().mask_features(Features::REQUIRED);
             }
             started
         };
@@ -155,7 +155,10 @@ async fn a_peer_that_sees_no_proof_encrypts_too() {
         let mut pair = Pair::start(dialer, listener).await;
         assert_eq!(soon(pair.listener.1.bulk.recv()).await.expect("a message").bytes, QUESTION);
         assert!(!pair.is_readable(QUESTION));
-        assert_eq!(pair.listener.0.peer_features(pair.dialer.0.node()), Some(Features::SUPPORTED));
+        assert_eq!(
+            pair.listener.0.internals().peer_features(pair.dialer.0.node()),
+            Some(Features::SUPPORTED)
+        );
     }
 }
 

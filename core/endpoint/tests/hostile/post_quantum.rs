@@ -119,15 +119,17 @@ async fn parts_from_a_stranger_are_neither_kept_nor_answered() {
 async fn peers_without_it_are_counted_while_they_are_connected() {
     let victim = Victim::at(&[STREAM]).await;
     let [old, new] = [1, 3].map(|seed| start(&victim.registry, seed, config()));
-    old.mask_features(Features::REQUIRED);
+    old.internals().mask_features(Features::REQUIRED);
     let signer = start(&victim.registry, 4, Config { signing: Signing::Always, ..config() });
     for dialer in [&old, &new, &signer] {
         dialer.connect(&addr(STREAM)).await.expect("all are admitted");
     }
-    until(|| victim.endpoint.classical_peers() == 2, || victim.endpoint.snapshot()).await;
-    assert_eq!(new.classical_peers(), 0);
+    until(|| victim.endpoint.internals().classical_peers() == 2, || victim.endpoint.snapshot())
+        .await;
+    assert_eq!(new.internals().classical_peers(), 0);
     old.close(Duration::from_secs(1)).await;
-    until(|| victim.endpoint.classical_peers() == 1, || victim.endpoint.snapshot()).await;
+    until(|| victim.endpoint.internals().classical_peers() == 1, || victim.endpoint.snapshot())
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,7 +144,7 @@ async fn a_setting_refuses_peers_without_it_in_both_directions() {
             let registry = registry(&Network::new(7));
             let strict = start(&registry, 1, Config { require_post_quantum: true, ..config() });
             let other = start(&registry, 2, Config { signing, ..config() });
-            other.mask_features(features);
+            other.internals().mask_features(features);
             let (dialer, listener) = if is_dialer { (&strict, &other) } else { (&other, &strict) };
             listener.listen(&addr(at)).await.expect("listening");
             let error = dialer.connect(&addr(at)).await.unwrap_err().to_string();

@@ -118,7 +118,7 @@ async fn stray_datagrams_neither_end_a_handshake_nor_put_off_its_retransmits() {
         let (dialer, _inboxes) =
             Endpoint::start(victim.registry.clone(), key(1), config()).expect("a good config");
         let began = Instant::now();
-        dialer.connect_once(&addr(PROXY)).await.expect("the retransmit arrives");
+        dialer.internals().connect_once(&addr(PROXY)).await.expect("the retransmit arrives");
         assert!(began.elapsed() < Duration::from_secs(1));
         proxy.abort();
     }

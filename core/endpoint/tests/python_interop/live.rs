@@ -123,7 +123,7 @@ async fn serve_commands(endpoint: &Endpoint, python: &mut Child) {
 
 async fn execute(endpoint: &Endpoint, command: &str, addr: Addr) {
     match command {
-        "fail-to-connect" => assert!(endpoint.connect_once(&addr).await.is_err()),
+        "fail-to-connect" => assert!(endpoint.internals().connect_once(&addr).await.is_err()),
         "request" => {
             let peer = key(1).node();
             endpoint.set_peer_addrs(peer, vec![addr]).expect("room for a peer");

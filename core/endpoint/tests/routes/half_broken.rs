@@ -47,7 +47,7 @@ async fn a_path_probe_does_not_compress() {
     });
     let addr = Addr::new("tcp", "server:1").expect("an address");
     server.listen(&addr).await.expect("it is free");
-    let report = client.test_route(&addr, None).await;
+    let report = client.internals().test_route(&addr, None).await;
     assert_eq!(report.carries_long, Some(false), "{report:?}");
 }
 

@@ -61,7 +61,12 @@ async fn without_route<T>(node: &Node, work: impl Future<Output = T>) -> T {
 }
 
 fn set_live(at: &Node, member: &Node) {
-    at.endpoint.set_member(member.id(), Presence::Live, member.endpoint.session(), Bytes::new());
+    at.endpoint.internals().set_member(
+        member.id(),
+        Presence::Live,
+        member.endpoint.internals().session(),
+        Bytes::new(),
+    );
 }
 
 async fn time_to_fail(from: &Node, to: &Node) -> Duration {

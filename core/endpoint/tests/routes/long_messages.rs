@@ -195,10 +195,10 @@ async fn a_close_finishes_a_long_message_or_counts_it() {
 async fn raising_max_message_needs_no_other_setting() {
     let config = |seed| Config { max_message: 34 << 20, ..config(seed) };
     let (a, b) = pair(&Network::new(7), config(1), config(2)).await;
-    assert_eq!(a.endpoint.peer_features(b.id()), None);
+    assert_eq!(a.endpoint.internals().peer_features(b.id()), None);
     a.send_long(&b, Class::Bulk, "longest", 34 << 20);
     assert_eq!(b.expect_message(&a, "longest").await.len, 34 << 20);
-    assert_eq!(a.endpoint.peer_features(b.id()), Some(Features::SUPPORTED));
+    assert_eq!(a.endpoint.internals().peer_features(b.id()), Some(Features::SUPPORTED));
     close_and_check(a, b).await;
 }
 

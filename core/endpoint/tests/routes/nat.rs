@@ -109,6 +109,6 @@ async fn a_peer_is_dialled_in_turn_only_once_its_conn_is_unused_or_old() {
         assert_eq!(dials(), dials_in_use);
         pause(Duration::from_secs(180)).await;
         assert_eq!(dials(), 1);
-        assert_eq!(listener.endpoint.live_session(dialer.id()), None);
+        assert_eq!(listener.endpoint.internals().live_session(dialer.id()), None);
     }
 }

@@ -24,7 +24,7 @@ async fn each_route_is_measured_without_losing_a_message_or_leaving_the_best_one
         for addr in &b.at {
             let label = format!("{addr} {round}");
             a.send_long(&b, Class::Gossip, &label, 100_000);
-            let report = a.endpoint.test_route(addr, Some(b.id())).await;
+            let report = a.endpoint.internals().test_route(addr, Some(b.id())).await;
             assert_eq!(
                 (report.node, report.carries_long),
                 (Some(b.id()), Some(true)),
@@ -54,7 +54,7 @@ async fn a_test_replaces_no_conn_on_either_side() {
     pause(Duration::from_secs(10)).await;
     let handshakes = || [&a, &b].map(|node| node.endpoint.snapshot().links.verified);
     let before = handshakes();
-    let reports = a.endpoint.test_routes(&b.at, b.id()).await;
+    let reports = a.endpoint.internals().test_routes(&b.at, b.id()).await;
     assert!(reports.iter().all(|report| report.carries_long == Some(true)), "{reports:?}");
     pause(Duration::from_secs(10)).await;
     assert_eq!(handshakes(), before);
@@ -68,7 +68,7 @@ async fn a_peer_that_only_signs_is_measured_too() {
         Node::start_configured((&network, name, &["udp", "tcp"]), key, config)
     };
     let (a, b) = tokio::join!(start("a", 1), start("b", 2));
-    let report = a.endpoint.test_route(&b.at[0], None).await;
+    let report = a.endpoint.internals().test_route(&b.at[0], None).await;
     assert_eq!((report.carries_long, report.loss), (Some(true), Some(0.0)));
 }
 
@@ -79,7 +79,7 @@ async fn the_loss_of_datagrams_is_measured_in_either_direction() {
         let (a, b) = two_in(&network, &["udp"]).await;
         let [from, to] = if is_inbound { ["b-udp", "a-udp"] } else { ["a-udp", "b-udp"] };
         network.set_link(from, to, Link { loss: 0.1, ..Link::default() });
-        let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+        let report = a.endpoint.internals().test_route(&b.at[0], Some(b.id())).await;
         assert!(report.loss.is_some_and(|loss| (0.02..0.25).contains(&loss)), "{report:?}");
         assert_eq!(report.carries_long, Some(true));
     }
@@ -95,7 +95,7 @@ async fn a_loss_of_half_or_of_twice_the_limit_is_measured_on_its_side_of_it() {
         network.set_link("a-udp", "b-udp", Link { loss, ..link });
         let mut wrong = Vec::new();
         for _ in 0..40 {
-            let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+            let report = a.endpoint.internals().test_route(&b.at[0], Some(b.id())).await;
             if report.loss.is_none_or(|measured| (measured >= 0.02) != (loss >= 0.02)) {
                 wrong.push(report);
             }
@@ -111,7 +111,7 @@ async fn the_loss_of_datagrams_is_measured_as_none_on_a_path_that_reorders_them(
     network.set_default_link(Link { latency: millis(20), jitter: millis(120), ..Link::default() });
     let (a, b) = two_in(&network, &["udp"]).await;
     for _ in 0..20 {
-        assert_eq!(a.endpoint.test_route(&b.at[0], Some(b.id())).await.loss, Some(0.0));
+        assert_eq!(a.endpoint.internals().test_route(&b.at[0], Some(b.id())).await.loss, Some(0.0));
     }
 }
 
@@ -121,7 +121,7 @@ async fn a_route_passes_although_its_peer_has_just_dialled_a_conn_with_precedenc
         let (a, b) = two_in(&Network::new(7), &["tcp"]).await;
         let (a, b) = if is_swapped { (b, a) } else { (a, b) };
         b.endpoint.connect(&a.at[0]).await.expect("a conn");
-        let report = a.endpoint.test_route(&b.at[0], None).await;
+        let report = a.endpoint.internals().test_route(&b.at[0], None).await;
         assert_eq!(report.carries_long, Some(true), "{report:?}");
     }
 }
@@ -131,14 +131,14 @@ async fn a_blocked_route_and_a_refusal_are_told_apart() {
     let network = Network::new(7);
     let (a, b) = two_in(&network, &["udp", "tcp"]).await;
     b.set_traffic("udp", Traffic::Blackholed);
-    let blocked = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+    let blocked = a.endpoint.internals().test_route(&b.at[0], Some(b.id())).await;
     assert_eq!((blocked.connects, blocked.problem), (false, Some("no answer within 3s".into())));
 
     let config =
         Config { admission: Admission::Nodes(BTreeSet::from([b.id()]).into()), ..config(3) };
     let closed = Node::start_configured((&network, "c", &["udp", "tcp"]), 3, config).await;
     for addr in &closed.at {
-        let refused = a.endpoint.test_route(addr, None).await;
+        let refused = a.endpoint.internals().test_route(addr, None).await;
         assert_eq!((refused.connects, refused.node), (true, None), "{refused:?}");
         assert!(refused.problem.is_some_and(|problem| problem.contains("not on the list")));
     }
@@ -162,7 +162,8 @@ async fn a_late_reply_is_not_taken_for_a_firewall() {
             pause(millis(length)).await;
             b.endpoint.resume_tasks();
         };
-        let ((), report) = tokio::join!(pausing, a.endpoint.test_route(&b.at[0], None));
+        let internals = a.endpoint.internals();
+        let ((), report) = tokio::join!(pausing, internals.test_route(&b.at[0], None));
         assert_eq!((report.node, report.only_own_socket), (Some(b.id()), false), "{report:?}");
         assert_eq!(report.problem, None);
     }
@@ -174,7 +175,7 @@ async fn a_local_error_is_not_taken_for_a_firewall() {
     a.request(&b, "open").await;
     let fault = DialFault { kind: io::ErrorKind::OutOfMemory, after: Duration::ZERO };
     a.transports.set_dial_fault("udp", Some(fault));
-    let report = a.endpoint.test_route(&b.at[0], Some(b.id())).await;
+    let report = a.endpoint.internals().test_route(&b.at[0], Some(b.id())).await;
     assert_eq!((report.carries_long, report.only_own_socket), (Some(true), false), "{report:?}");
     let expected = "this node cannot send from a new socket: out of memory";
     assert_eq!(report.problem.as_deref(), Some(expected));
@@ -185,7 +186,7 @@ async fn a_route_over_dtls_is_measured() {
     let start = || start_with([rumormill_transport_dtls::FACTORY]);
     let (a, b) = (start(), start());
     let addr = b.listen(&"dtls://127.0.0.1:0".parse().expect("an address")).await.expect("a port");
-    let report = a.test_route(&addr, None).await;
+    let report = a.internals().test_route(&addr, None).await;
     assert_eq!((report.node, report.carries_long), (Some(b.node()), Some(true)), "{report:?}");
     assert!(report.loss.is_some(), "{report:?}");
 }
@@ -200,7 +201,7 @@ fn a_path_that_drops_full_packets_passes_only_the_short_probe() {
     let test = async |addr: &str| {
         let (a, b) = (start(), start());
         let addr = b.listen(&addr.parse().expect("an address")).await.expect("a free port");
-        let report = a.test_route(&addr, None).await;
+        let report = a.internals().test_route(&addr, None).await;
         assert!(report.round_trip.is_some() && report.carries_long == Some(false), "{report:?}");
     };
     rumormill_testkit::in_namespaces(NETWORK, || {

@@ -223,9 +223,9 @@ async fn conns_at_a_lost_address_are_replaced() {
     };
     one.connect(&addr).await.expect("it listens");
     wait_for(Event::Connected(node)).await;
-    one.close_conns_at(&[[192, 0, 2, 1].into()]);
+    one.internals().close_conns_at(&[[192, 0, 2, 1].into()]);
     assert!(one.peer_status(node).is_some_and(|status| status.route.is_some()), "it has another");
-    one.close_conns_at(&[[127, 0, 0, 1].into()]);
+    one.internals().close_conns_at(&[[127, 0, 0, 1].into()]);
     wait_for(Event::Disconnected(node)).await;
     one.send(other.node(), Class::Bulk, "again").expect("room");
     let message = timeout(LONG, inboxes.bulk.recv()).await.expect("it arrives").expect("open");

@@ -20,8 +20,8 @@ async fn a_relay_is_sought_when_the_last_conn_ends_during_a_dial() {
         a.send(&b, Class::Control, "probe");
         assert_eq!(b.expect_message(&a, "probe").await.scheme, "udp");
         pause(millis(1000)).await;
-        let mut stuck = a.endpoint.stuck_peers().unwrap();
-        a.endpoint.set_starved(is_starved);
+        let mut stuck = a.endpoint.internals().stuck_peers().unwrap();
+        a.endpoint.internals().set_starved(is_starved);
         cut(&network);
         // Datagrams are given up after 2 s, and the dial of the stream after 3 or 12 s.
         a.endpoint.request(b.id(), "call", millis(2500)).await.unwrap_err();
@@ -40,7 +40,7 @@ async fn a_lost_path_is_noticed_as_soon_after_a_pause_as_without_one() {
         pause(paused).await;
         b.endpoint.resume_tasks();
         pause(millis(1000)).await;
-        let mut stalled = a.endpoint.stalled_peers();
+        let mut stalled = a.endpoint.internals().stalled_peers();
         cut(&network);
         a.send(&b, Class::Bulk, "message");
         assert_eq!(timeout(millis(2500), stalled.recv()).await, Ok(Ok(b.id())), "{paused:?}");
@@ -54,14 +54,14 @@ async fn messages_wait_for_no_back_off_when_a_member_returns() {
         let network = Network::new(7);
         let (a, b) = two_in(&network, &SCHEMES).await;
         cut(&network);
-        a.endpoint.set_in_doubt(b.id(), true);
+        a.endpoint.internals().set_in_doubt(b.id(), true);
         a.send(&b, Class::Bulk, "message");
         pause(outage).await;
         for scheme in SCHEMES {
             network.heal_both(&host("a", scheme), &host("b", scheme));
         }
         let since = Instant::now();
-        a.endpoint.set_in_doubt(b.id(), false);
+        a.endpoint.internals().set_in_doubt(b.id(), false);
         let took = b.expect_message(&a, "message").await.at - since;
         assert!(took < millis(100), "{took:?} after {outage:?}");
     }
@@ -83,7 +83,7 @@ async fn late_pieces_of_a_replaced_conn_are_not_taken_for_another_message() {
     pause(millis(2350)).await;
     assert!(b.find_message(&a, "long").is_some());
     pause(millis(500)).await;
-    assert_eq!(b.endpoint.gossip_arriving(), None);
+    assert_eq!(b.endpoint.internals().gossip_arriving(), None);
 }
 
 fn cut(network: &Network) {

@@ -15,8 +15,8 @@ async fn a_slow_handshake_succeeds_only_if_both_sides_allow_for_starvation() {
         network.set_default_link(Link { latency: millis(50), ..Link::default() });
         let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
         let listener = Node::start(&network, "b", 2, &["tcp"]).await;
-        dialer.endpoint.set_starved(starved[0]);
-        listener.endpoint.set_starved(starved[1]);
+        dialer.endpoint.internals().set_starved(starved[0]);
+        listener.endpoint.internals().set_starved(starved[1]);
         dialer.add_peer(&listener);
         dialer.send(&listener, Class::Gossip, "hello");
         pause(millis(125)).await;
@@ -38,8 +38,8 @@ async fn a_slow_dial_for_gossip_causes_no_search_for_a_relay_while_the_node_is_s
         let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
         let listener = Node::start(&network, "b", 2, &["tcp"]).await;
         network.partition_both(&host("a", "tcp"), &host("b", "tcp"));
-        let mut stuck = dialer.endpoint.stuck_peers().unwrap();
-        dialer.endpoint.set_starved(is_starved);
+        let mut stuck = dialer.endpoint.internals().stuck_peers().unwrap();
+        dialer.endpoint.internals().set_starved(is_starved);
         dialer.add_peer(&listener);
         dialer.send(&listener, class, "hello");
         pause(millis(1000)).await;
@@ -54,7 +54,7 @@ async fn a_starved_node_waits_longer_for_a_dial_before_it_uses_another_conn() {
         let dialer = Node::start(&network, "a", 1, &["tcp", "udp"]).await;
         let listener = Node::start(&network, "b", 2, &["tcp", "udp"]).await;
         network.partition_both(&host("a", "udp"), &host("b", "udp"));
-        dialer.endpoint.set_starved(is_starved);
+        dialer.endpoint.internals().set_starved(is_starved);
         dialer.add_peer(&listener);
         dialer.request(&listener, "over tcp").await;
         pause(millis(1000)).await;
@@ -73,7 +73,7 @@ async fn late_acks_cause_no_further_dial_of_a_starved_node_unless_a_call_waits()
         let network = Network::new(7);
         let dialer = Node::start(&network, "a", 1, &["tcp"]).await;
         let listener = Node::start(&network, "b", 2, &["tcp"]).await;
-        dialer.endpoint.set_starved(is_starved);
+        dialer.endpoint.internals().set_starved(is_starved);
         dialer.add_peer(&listener);
         dialer.send(&listener, class, "first");
         pause(millis(2000)).await;

@@ -54,7 +54,7 @@ async fn the_status_has_addresses_that_are_never_dialled() {
     let addr = |text: &str| text.parse::<Addr>().expect("an address");
     let (loopback, unlinked) = (addr("tcp://127.0.0.1:1"), addr("quic://192.0.2.1:1"));
     let advertised = vec![loopback.clone(), unlinked.clone()];
-    a.endpoint.set_advertised_addrs(b.id(), advertised).expect("room");
+    a.endpoint.internals().set_advertised_addrs(b.id(), advertised).expect("room");
     let found = status(&a, &b);
     assert!(reason(&found, &loopback).is_some_and(|why| why.contains("`loopback`")), "{found:?}");
     assert!(reason(&found, &unlinked).is_some_and(|why| why.contains("no transport 'quic'")));
@@ -71,8 +71,8 @@ async fn a_peer_that_no_dial_reaches_is_reported() {
     let network = Network::new(7);
     let a = Node::start(&network, "a", 1, &["tcp"]).await;
     let b = Node::start(&network, "b", 2, &["tcp"]).await;
-    let mut stuck = a.endpoint.stuck_peers().expect("it was not taken yet");
-    assert!(a.endpoint.stuck_peers().is_none(), "there is one");
+    let mut stuck = a.endpoint.internals().stuck_peers().expect("it was not taken yet");
+    assert!(a.endpoint.internals().stuck_peers().is_none(), "there is one");
     a.add_peer(&b);
     a.request(&b, "hello").await;
     network.partition_both("a-tcp", "b-tcp");

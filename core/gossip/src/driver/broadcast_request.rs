@@ -23,8 +23,8 @@ use crate::{
     BroadcastError, Dissemination, Gossip, Input, RumorId, Time,
     broadcast::{OVERHEAD, quota_config::QuotaConfig, topics::Delivery},
     driver::{
-        Command, Driver, now, publish_queue::PublishQueue, rumor_channel::RumorReceiver,
-        topic_hub::TopicHub,
+        Command, Driver, internals::GossipInternals, now, publish_queue::PublishQueue,
+        rumor_channel::RumorReceiver, topic_hub::TopicHub,
     },
 };
 
@@ -75,7 +75,7 @@ impl Gossip {
     /// # Cancel safety
     /// Dropping the future leaves open whether it was broadcast.
     pub async fn broadcast(&self, bytes: impl Into<Bytes>) -> Result<RumorId, BroadcastError> {
-        if self.exclusion().is_some() {
+        if self.internals().exclusion().is_some() {
             return Err(BroadcastError::Over);
         }
         let (reply, result) = oneshot::channel();
@@ -89,28 +89,27 @@ impl Gossip {
         RumorReceiver::new(&self.rumor_channel)
     }
 
-    /// The number of topic messages that this node has published since it last heard a member.
+    /// The number of gaps that subscribers of topics got, for each reason.
     #[doc(hidden)]
+    pub fn topic_gaps(&self) -> Vec<(&'static str, u64)> {
+        self.topics.gaps.counts()
+    }
+}
+
+impl GossipInternals<'_> {
+    /// The number of topic messages that this node has published since it last heard a member.
     pub fn unheard_topic_messages(&self) -> u64 {
         self.topics.unheard_topics.load(Relaxed)
     }
 
     /// The same for its rumors.
-    #[doc(hidden)]
     pub fn unheard_rumors(&self) -> u64 {
         self.topics.unheard_rumors.load(Relaxed)
     }
 
     /// The counter of a higher layer's changes, which is reset whenever a member is heard.
-    #[doc(hidden)]
     pub fn unheard_changes(&self) -> &Arc<AtomicU64> {
         &self.topics.unheard_changes
-    }
-
-    /// The number of gaps that subscribers of topics got, for each reason.
-    #[doc(hidden)]
-    pub fn topic_gaps(&self) -> Vec<(&'static str, u64)> {
-        self.topics.gaps.counts()
     }
 }
 

@@ -70,7 +70,7 @@ const PORT_CHECK_PAUSE: Duration = Duration::from_secs(10);
 impl CrashChecks {
     pub(super) fn new(endpoint: Arc<Endpoint>, is_on: Arc<AtomicBool>) -> Self {
         Self {
-            lost_peers: endpoint.lost_peers(),
+            lost_peers: endpoint.internals().lost_peers(),
             endpoint,
             is_on,
             watched: Vec::new(),
@@ -109,8 +109,8 @@ impl CrashChecks {
 
     fn watch(&mut self, nodes: Vec<NodeId>) {
         let former = self.watched.iter().filter(|node| !nodes.contains(node));
-        former.for_each(|node| self.endpoint.watch_peer(*node, false));
-        nodes.iter().for_each(|node| self.endpoint.watch_peer(*node, true));
+        former.for_each(|node| self.endpoint.internals().watch_peer(*node, false));
+        nodes.iter().for_each(|node| self.endpoint.internals().watch_peer(*node, true));
         self.watched = nodes;
     }
 }
@@ -149,7 +149,9 @@ impl PortChecks {
             if due >= self.not_before && round_trip.is_none_or(|it| it < timeout / 4) {
                 self.began = due;
                 let endpoint = endpoint.clone();
-                let check = async move { (node, endpoint.has_closed_port(node, timeout).await) };
+                let check = async move {
+                    (node, endpoint.internals().has_closed_port(node, timeout).await)
+                };
                 self.running.spawn(check.in_current_span());
             }
         }
@@ -213,21 +215,21 @@ impl Driver {
 async fn run_check(endpoint: &Endpoint, check: &Check, own: &[Addr], timeout: Duration) -> Finding {
     let has_witness = async {
         match &check.witnesses {
-            Witnesses::Members(nodes) => endpoint.any_accepts(nodes, timeout).await,
-            Witnesses::OwnAddresses => !endpoint.is_refused_at(own, timeout).await,
+            Witnesses::Members(nodes) => endpoint.internals().any_accepts(nodes, timeout).await,
+            Witnesses::OwnAddresses => !endpoint.internals().is_refused_at(own, timeout).await,
         }
     };
     if check.is_last {
         // In this order, a firewall that opens between the two dials drops no member.
         return if !has_witness.await {
             Finding::Unwitnessed(Evidence::None)
-        } else if endpoint.accepts_again(check.node, check.identify, timeout).await {
+        } else if endpoint.internals().accepts_again(check.node, check.identify, timeout).await {
             Finding::Unknown
         } else {
             Finding::StillRefuses
         };
     }
-    match endpoint.check_peer_with(check.node, check.identify, timeout).await {
+    match endpoint.internals().check_peer_with(check.node, check.identify, timeout).await {
         Liveness::Answers(delivery) => Finding::Answers(delivery),
         Liveness::Refuses(evidence) => {
             if has_witness.await {

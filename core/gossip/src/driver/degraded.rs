@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::{
     Time,
-    driver::{Driver, Gossip},
+    driver::{Driver, Gossip, internals::GossipInternals},
 };
 
 /// What the driver and its handle share.
@@ -26,16 +26,16 @@ impl Gossip {
     pub fn degraded_members(&self) -> Vec<NodeId> {
         self.degraded.members.borrow().clone()
     }
+}
 
+impl GossipInternals<'_> {
     /// Sets whether this node finds out that it is [degraded](Self::degraded_members), and tells the
     /// members. It takes effect within a probe interval. A `rumormill::Node` switches it on by default.
-    #[doc(hidden)]
     pub fn set_degradation(&self, is_enabled: bool) {
         self.degraded.is_enabled.store(is_enabled, Relaxed);
     }
 
     /// Returns a receiver of the [degraded members](Self::degraded_members).
-    #[doc(hidden)]
     pub fn watch_degraded(&self) -> watch::Receiver<Vec<NodeId>> {
         self.degraded.members.subscribe()
     }

@@ -4,7 +4,7 @@ use std::mem::replace;
 
 use tokio::sync::watch;
 
-use crate::Gossip;
+use crate::driver::internals::GossipInternals;
 
 /// Why the cluster does not admit a node that keeps running. Such a node owns no keys, and refuses messages and
 /// changes for the members, until it is admitted again.
@@ -29,8 +29,7 @@ pub enum Exclusion {
 
 rumormill_primitives::readable_debug!(Exclusion);
 
-#[doc(hidden)]
-impl Gossip {
+impl GossipInternals<'_> {
     /// Why the cluster does not admit this node, if that is known.
     pub fn exclusion(&self) -> Option<Exclusion> {
         *self.exclusion.borrow()
@@ -42,7 +41,6 @@ impl Gossip {
     }
 
     /// Sets or ends the exclusion. Membership goes on, so that the node notices when it is admitted again.
-    #[doc(hidden)]
     pub fn set_exclusion(&self, exclusion: Option<Exclusion>) {
         self.topics.queue.set_exclusion(exclusion);
         self.exclusion.send_if_modified(|known| replace(known, exclusion) != exclusion);

@@ -7,7 +7,8 @@ use rumormill_transport_api::{Addr, NodeId};
 use tokio::sync::{broadcast, watch};
 
 use crate::{
-    Member, MemberInfo, MemberStatus, Reach, RecordState, Signer, Swim, Time, driver::Gossip,
+    Member, MemberInfo, MemberStatus, Reach, RecordState, Signer, Swim, Time,
+    driver::{Gossip, internals::GossipInternals},
     ordered_watch, unpack, unpack_broker,
 };
 
@@ -23,10 +24,11 @@ impl Gossip {
     pub fn watch_records(&self) -> (watch::Receiver<MemberInfo>, watch::Receiver<Vec<MemberInfo>>) {
         (self.own_member.clone(), self.members.unordered())
     }
+}
 
+impl GossipInternals<'_> {
     /// Returns a future that ends at the first change of the members after this call, with false if the membership has
     /// ended. Unlike the receivers of [`watch_records`](Self::watch_records), such futures wake in a repeatable order.
-    #[doc(hidden)]
     pub fn members_changed(&self) -> impl Future<Output = bool> + use<> {
         let mut members = self.members.clone();
         drop(members.borrow_and_update());
@@ -34,13 +36,11 @@ impl Gossip {
     }
 
     /// Returns a receiver of which members this node reaches while most are silent.
-    #[doc(hidden)]
     pub fn watch_reach(&self) -> watch::Receiver<Reach> {
         self.reach.clone()
     }
 
     /// The channel of the members that an operator has had forgotten or removed, once they are not listed.
-    #[doc(hidden)]
     pub fn removals(&self) -> &broadcast::Sender<NodeId> {
         &self.removals
     }

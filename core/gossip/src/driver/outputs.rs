@@ -130,12 +130,12 @@ impl Driver {
             return;
         }
         if via == Via::Anew {
-            self.endpoint.reset_backoff(to);
+            self.endpoint.internals().reset_backoff(to);
         }
         let sent = match via {
             Via::Packet => self.endpoint.send(to, Class::Control, bytes),
             Via::Stream | Via::Anew => {
-                self.endpoint.send_in_flow(to, flow_of(&bytes), bytes, receipt)
+                self.endpoint.internals().send_in_flow(to, flow_of(&bytes), bytes, receipt)
             }
         };
         if let Err(error) = sent {
@@ -145,7 +145,7 @@ impl Driver {
     }
 
     fn set_advertised_addrs(&mut self, node: NodeId, addresses: &[Bytes]) {
-        match self.endpoint.set_advertised_addrs(node, unpack_all(addresses)) {
+        match self.endpoint.internals().set_advertised_addrs(node, unpack_all(addresses)) {
             Ok(excluded) => self.report_excluded(node, &excluded),
             Err(error) => warn!(%node, %error, "a member cannot be reached"),
         }
@@ -154,7 +154,7 @@ impl Driver {
 
 impl Conns for Endpoint {
     fn live_session(&self, peer: NodeId) -> Option<u64> {
-        Self::live_session(self, peer)
+        self.internals().live_session(peer)
     }
 
     fn silence(&self, peer: NodeId) -> Option<Duration> {
@@ -162,31 +162,31 @@ impl Conns for Endpoint {
     }
 
     fn is_responsive(&self, peer: NodeId) -> bool {
-        self.peer_report(peer).is_responsive()
+        self.internals().peer_report(peer).is_responsive()
     }
 
     fn is_checked_at(&self, peer: NodeId, address: &Bytes) -> bool {
-        unpack(address).is_ok_and(|addr| Self::is_checked_at(self, peer, &addr))
+        unpack(address).is_ok_and(|addr| self.internals().is_checked_at(peer, &addr))
     }
 
     fn is_replaced(&self, peer: NodeId) -> bool {
-        self.peer_report(peer).is_replaced()
+        self.internals().peer_report(peer).is_replaced()
     }
 
     fn forwards_to(&self, peer: NodeId) -> Option<FlowStatus> {
-        self.peer_report(peer).gossip(FORWARDS)
+        self.internals().peer_report(peer).gossip(FORWARDS)
     }
 
     fn min_round_trip(&self, peer: NodeId) -> Option<Duration> {
-        self.peer_report(peer).min_round_trip()
+        self.internals().peer_report(peer).min_round_trip()
     }
 
     fn since_backlog_moved(&self, peer: NodeId) -> Option<Duration> {
-        self.peer_report(peer).since_backlog_moved()
+        self.internals().peer_report(peer).since_backlog_moved()
     }
 
     fn arriving(&self) -> Option<Arriving> {
-        self.gossip_arriving()
+        self.internals().gossip_arriving()
     }
 
     fn max_message(&self) -> usize {

@@ -34,9 +34,9 @@ impl Driver {
         };
         let record = member.record();
         let features = unpack_features(&record.addresses);
-        self.endpoint.set_advertised_features(node, record.session, features);
-        self.endpoint.set_member(node, presence, record.session, record.ticket.clone());
-        self.endpoint.set_in_doubt(node, member.status() != MemberStatus::Alive);
+        self.endpoint.internals().set_advertised_features(node, record.session, features);
+        self.endpoint.internals().set_member(node, presence, record.session, record.ticket.clone());
+        self.endpoint.internals().set_in_doubt(node, member.status() != MemberStatus::Alive);
     }
 
     /// Adds the live members again that the endpoint has removed, and admits now.
@@ -49,13 +49,15 @@ impl Driver {
     /// admitted.
     pub(super) fn restore_peer(&self, node: NodeId) {
         let member = self.swim.member(node).filter(|it| it.status() != MemberStatus::Left);
-        let Some(member) = member.filter(|_| !self.endpoint.has_addrs(node)) else { return };
+        let Some(member) = member.filter(|_| !self.endpoint.internals().has_addrs(node)) else {
+            return;
+        };
         if self.endpoint.admits(node, &member.record().ticket).is_err() {
             return;
         }
         let addrs = member.record().addresses.iter().filter_map(|it| unpack(it).ok()).collect();
         // The error was logged when the member was learned.
-        if self.endpoint.set_advertised_addrs(node, addrs).is_ok() {
+        if self.endpoint.internals().set_advertised_addrs(node, addrs).is_ok() {
             self.update_peer(node);
         }
     }
@@ -66,7 +68,7 @@ impl FormerMembers {
     pub(super) fn dial(&mut self, endpoint: &Arc<Endpoint>, node: NodeId) {
         if self.dialling.len() < MAX_DIALS && self.dialling.insert(node) {
             let endpoint = endpoint.clone();
-            let dial = async move { (node, endpoint.dial_peer(node).await) };
+            let dial = async move { (node, endpoint.internals().dial_peer(node).await) };
             self.dials.spawn(dial.in_current_span());
         }
     }

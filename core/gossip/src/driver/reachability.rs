@@ -126,7 +126,7 @@ impl Driver {
             // The warnings would blame the wrong side, and the dials would add to the trouble.
             return self.reachability.unreached.retain(|_, known| known.is_told);
         }
-        let troubled = self.endpoint.troubled_peers();
+        let troubled = self.endpoint.internals().troubled_peers();
         let mut is_relayed = false;
         let mut found: Vec<_> = self.reachability.unreached.keys().copied().collect();
         found.retain(|(node, _)| troubled.binary_search_by_key(node, |peer| peer.node).is_err());
@@ -229,7 +229,7 @@ impl Driver {
             _ => failures.iter().map(why).collect::<Vec<_>>().join("; "),
         };
         if loss == Loss::All && verdict.has_timed_out {
-            why += self.endpoint.timeout_advice(failures.iter().map(|(addr, _)| addr));
+            why += self.endpoint.internals().timeout_advice(failures.iter().map(|(addr, _)| addr));
         }
         match (change, loss) {
             (Change::Lost, Loss::All) => warn!(

@@ -10,7 +10,7 @@ use rumormill_endpoint::{Message, flow::Flow};
 use rumormill_transport_api::NodeId;
 use tracing::debug;
 
-use super::Gossip;
+use crate::driver::internals::GossipInternals;
 
 /// Where the driver passes the messages of a search. Gossip without a node around it drops them.
 #[derive(Default)]
@@ -28,8 +28,7 @@ impl SearchInbox {
     }
 }
 
-#[doc(hidden)]
-impl Gossip {
+impl GossipInternals<'_> {
     /// Sets what receives the messages of searches. Only the first call has an effect.
     pub fn set_search_handler(&self, handler: Handler) {
         self.search_inbox.0.get_or_init(|| handler);
@@ -38,7 +37,7 @@ impl Gossip {
     /// Queues a message of a search, which may be lost.
     pub fn send_search(&self, to: NodeId, body: &[u8]) {
         let bytes = Bytes::from([&[FORMAT], body].concat());
-        if let Err(error) = self.endpoint.send_in_flow(to, Flow::DEFAULT, bytes, None) {
+        if let Err(error) = self.endpoint.internals().send_in_flow(to, Flow::DEFAULT, bytes, None) {
             debug!(%to, %error, "a message of the search for the cluster was not sent");
         }
     }

@@ -12,6 +12,7 @@ use rumormill_transport_api::excerpt;
 use crate::{
     Exclusion, Gossip,
     driver::{
+        internals::GossipInternals,
         subscription::{Decode, Subscription},
         topic_hub::TopicHub,
     },
@@ -109,10 +110,11 @@ impl Gossip {
         self.topics.watermarks_settled().await;
         self.topics.is_promised.store(true, Relaxed);
     }
+}
 
+impl GossipInternals<'_> {
     /// Whether a [leave](Self::leave) has reached its timeout before the members confirmed all topic
     /// messages of this node. It is false until the leave has ended.
-    #[doc(hidden)]
     pub fn has_undelivered_topics(&self) -> bool {
         self.topics.has_undelivered.load(Relaxed)
     }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::{Gossip, driver::topic_hub::TopicHub};
+use crate::driver::{internals::GossipInternals, topic_hub::TopicHub};
 
 /// Sets the zone that the node announces in its record. It does not keep the node running.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct ZoneSetter(Arc<TopicHub>);
 
-impl Gossip {
+impl GossipInternals<'_> {
     /// Returns the setter of this node's zone, for the layer that has the tags.
-    #[doc(hidden)]
     pub fn zone_setter(&self) -> ZoneSetter {
         ZoneSetter(Arc::clone(&self.topics))
     }

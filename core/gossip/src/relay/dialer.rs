@@ -50,8 +50,8 @@ enum Ended {
 pub(super) async fn run(inner: Arc<RelayInner>, mut accepted: mpsc::Receiver<RelayedConn>) {
     let mut members = inner.members.clone();
     let mut events = inner.endpoint.events();
-    let mut stuck_peers = inner.endpoint.stuck_peers();
-    let mut stalled_peers = inner.endpoint.stalled_peers();
+    let mut stuck_peers = inner.endpoint.internals().stuck_peers();
+    let mut stalled_peers = inner.endpoint.internals().stalled_peers();
     let mut dials = Dials::default();
     let mut tasks = JoinSet::new();
     loop {
@@ -114,7 +114,7 @@ async fn next_stuck(stuck_peers: &mut Option<mpsc::Receiver<NodeId>>) -> NodeId 
 impl RelayInner {
     /// Whether a relayed conn would help to reach `node`.
     fn needs_relay(&self, node: NodeId) -> bool {
-        self.endpoint.uses_relays()
+        self.endpoint.internals().uses_relays()
             && self.is_live(node)
             && self.endpoint.peer_status(node).is_none_or(|it| it.route.is_none() || it.is_stalled)
     }
@@ -122,10 +122,11 @@ impl RelayInner {
     /// Whether members should be asked for a conn to `node`. Most members that are not reached have failed, and
     /// all their neighbors would ask at once. Gossip can take other members, so it waits for a sign of life.
     fn is_worth_asking(&self, node: NodeId) -> bool {
-        let peer = self.endpoint.peer_report(node);
+        let peer = self.endpoint.internals().peer_report(node);
         // A member that has fallen silent is suspected before all its routes have failed, unless helpers reach it.
         let shows_life = self.is_alive(node) && !peer.is_newly_silent();
-        peer.has_waiting(FORWARDS) || (shows_life && !self.endpoint.restraint().is_starved)
+        peer.has_waiting(FORWARDS)
+            || (shows_life && !self.endpoint.internals().restraint().is_starved)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -139,8 +140,8 @@ impl RelayInner {
         others.retain(|node| *node != target);
         let connected = others.iter().copied().filter(|it| self.is_connected(*it)).collect();
         let mut connected = self.shuffled(connected, target, attempt);
-        let is_awaited =
-            self.is_alive(target) && self.endpoint.peer_report(target).has_waiting(FORWARDS);
+        let is_awaited = self.is_alive(target)
+            && self.endpoint.internals().peer_report(target).has_waiting(FORWARDS);
         let few = if is_awaited { MAX_NEIGHBORS } else { Restraint::FEW_MEMBERS };
         if others.len() < few {
             connected.truncate(MAX_CANDIDATES);
@@ -148,7 +149,8 @@ impl RelayInner {
         }
         // Most targets have failed or are only slow, and a request to a member without a stream costs a dial.
         let is_thorough = attempt > 0 && self.is_alive(target);
-        let has_stream = |node| self.endpoint.peer_report(node).gossip(FORWARDS).is_some();
+        let has_stream =
+            |node| self.endpoint.internals().peer_report(node).gossip(FORWARDS).is_some();
         let neighbors = self.shuffled(closest(others, target, MAX_NEIGHBORS), target, attempt);
         connected.sort_by_key(|node| !neighbors.contains(node));
         if !is_thorough && !is_awaited {
@@ -168,7 +170,7 @@ impl RelayInner {
     /// Returns the nodes in an order that differs between members, targets and attempts. It is derived
     /// from the session, so that simulated runs are repeatable.
     fn shuffled(&self, mut nodes: Vec<NodeId>, target: NodeId, attempt: u32) -> Vec<NodeId> {
-        let session = self.endpoint.session();
+        let session = self.endpoint.internals().session();
         nodes.sort_by_cached_key(|node| {
             let mut hasher = blake3::Hasher::new();
             hasher.update(&session.to_be_bytes()).update(&attempt.to_be_bytes());
@@ -183,7 +185,7 @@ async fn accept(conn: RelayedConn) -> Ended {
     let endpoint = conn.inner.endpoint.clone();
     let relay = conn.key.relay;
     if let Ok((any, streams)) = relayed_conn(relay, endpoint.node(), endpoint.max_message()).await {
-        endpoint.accept_relayed(any);
+        endpoint.internals().accept_relayed(any);
         conn.run(streams).await;
     }
     Ended::Accepted
@@ -201,7 +203,7 @@ async fn dial(inner: Arc<RelayInner>, node: NodeId, attempt: u32) -> Ended {
         let created = relayed_conn(relay, endpoint.node(), endpoint.max_message()).await;
         let Ok((any, streams)) = created else { break };
         let connecting = async {
-            let connected = endpoint.connect_relayed(any, node).await;
+            let connected = endpoint.internals().connect_relayed(any, node).await;
             match &connected {
                 Ok(()) => tracing::debug!(%node, %relay, "a member is reached through another one"),
                 Err(error) => tracing::debug!(%node, %relay, %error, "a relayed conn has failed"),
@@ -325,7 +327,7 @@ mod tests {
 
         inner.endpoint.send(node, Class::Control, "probe").unwrap();
         assert!(inner.is_worth_asking(node));
-        inner.endpoint.set_starved(true);
+        inner.endpoint.internals().set_starved(true);
         assert!(!inner.is_worth_asking(node));
         inner.endpoint.send(node, Class::Bulk, "message").unwrap();
         assert!(inner.is_worth_asking(node));

@@ -77,7 +77,7 @@ impl RelayInner {
     ) -> Self {
         Self {
             // Ids of earlier sessions are not used again.
-            last_id: AtomicU64::new(endpoint.session()),
+            last_id: AtomicU64::new(endpoint.internals().session()),
             endpoint,
             members,
             is_enabled: AtomicBool::new(true),
@@ -189,7 +189,7 @@ impl RelayInner {
     /// Handles a message that a relay has passed on to this member.
     fn deliver(self: &Arc<Self>, relay: NodeId, message: RelayMessage) {
         let key = ConnKey { relay, node: message.node, id: message.conn };
-        if !self.endpoint.accepts_relay(relay) {
+        if !self.endpoint.internals().accepts_relay(relay) {
             // Without its conn, a further message is answered as that of an unknown one.
             tracing::debug!(%relay, "the relay does not require mutual TLS");
             self.remove(&key);
@@ -211,7 +211,7 @@ impl RelayInner {
 
     /// Accepts a conn that another member has dialled.
     fn accept(self: &Arc<Self>, key: ConnKey) -> Result<(), CloseReason> {
-        if !self.endpoint.uses_relays() {
+        if !self.endpoint.internals().uses_relays() {
             return Err(CloseReason::Disabled);
         }
         if !self.is_live(key.node) {
@@ -296,7 +296,7 @@ impl RelayInner {
         body: Body,
     ) -> Result<(), SendError> {
         let message = RelayMessage { step, node, conn, body }.encode();
-        self.endpoint.send_over_stream(to, Class::Gossip, message)
+        self.endpoint.internals().send_over_stream(to, Class::Gossip, message)
     }
 
     fn carried(&self) -> MutexGuard<'_, CarriedConns> {

@@ -73,7 +73,7 @@ pub(crate) fn key(index: NodeIndex) -> SecretKey {
 
 async fn log_degradation(process: ProcessId, node: rumormill::Node, log: SharedLog) {
     let id = node.id();
-    let mut degraded = node.gossip().watch_degraded();
+    let mut degraded = node.gossip().internals().watch_degraded();
     drop(node);
     if degraded.wait_for(|members| members.contains(&id)).await.is_ok() {
         log.write(LogEvent::Degraded(process));

@@ -124,7 +124,8 @@ impl Workload {
     /// Whether this node is still running, and has no conn to another one.
     fn lacks_conn(&self, to: NodeIndex) -> bool {
         let to = self.recorder.run.id(to);
-        let lacks = |node: &Node| node.id() != to && node.endpoint().live_session(to).is_none();
+        let lacks =
+            |node: &Node| node.id() != to && node.endpoint().internals().live_session(to).is_none();
         self.node.upgrade().as_deref().is_some_and(lacks)
     }
 

@@ -91,7 +91,7 @@ async fn a_node_that_is_removed_during_its_handshake_is_not_heard() {
             let (_, ()) = tokio::join!(b.endpoint().connect(addr), remove);
             b.node.send(a.id(), "still here").ok();
             pass(10 * SECOND).await;
-            let seen = (a.received(), a.endpoint().live_session(b.id()));
+            let seen = (a.received(), a.endpoint().internals().live_session(b.id()));
             assert_eq!(seen, (0, None), "{transports:?}, step {step}");
         }
     }

@@ -98,7 +98,7 @@ async fn a_request_that_waits_for_a_conn_goes_to_the_restarted_peer() {
     let (a, b) = pair(&lan).await;
     let id = b.id();
     // Otherwise the peer fails before it restarts.
-    a.node.gossip().set_crash_detection(false);
+    a.node.gossip().internals().set_crash_detection(false);
     drop(b);
     pass(SECOND / 10).await;
     lan.network().partition_both("h0", "h1");

@@ -106,5 +106,5 @@ async fn strangers_displace_no_conn() {
     }
     pass(10 * SECOND).await;
     assert_eq!(a.endpoint().snapshot().rejected(Rejected::Crowded), 4);
-    assert!(a.endpoint().live_session(b.id()).is_some());
+    assert!(a.endpoint().internals().live_session(b.id()).is_some());
 }

@@ -78,7 +78,7 @@ pub(super) fn members(
         ..Member::default()
     };
     let degraded = node.gossip().degraded_members();
-    let with_state = |id, row| match node.state().known_state(id) {
+    let with_state = |id, row| match node.state().internals().known_state(id) {
         Some(state) => Member {
             tags: tags_of(Some(&state)),
             readiness: Some(state.readiness().to_string()),
@@ -118,7 +118,8 @@ pub(super) fn tags_of(state: Option<&MemberState>) -> BTreeMap<String, String> {
 /// Returns the number of other members that are shown as degraded, by their status.
 pub(super) fn count_degraded(node: &Node, others: &[MemberInfo]) -> BTreeMap<String, u64> {
     let degraded = node.gossip().degraded_members();
-    let is_degraded = |member: &&MemberInfo| match node.state().known_state(member.node) {
+    let is_degraded = |member: &&MemberInfo| match node.state().internals().known_state(member.node)
+    {
         Some(state) => member.standing.is_live() && state.readiness() == Readiness::Degraded,
         None => degraded.contains(&member.node),
     };

@@ -42,10 +42,11 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
     let classes = ["control", "gossip", "bulk"].into_iter().zip(&metrics.endpoint.classes);
     let transports = metrics.endpoint.transports.iter();
     let live = member_ids(node.gossip(), |member| member.status().is_live());
-    let incidents = node.gossip().last_incidents();
+    let incidents = node.gossip().internals().last_incidents();
     let mut messages: BTreeMap<String, _> =
         classes.map(|(name, class)| (name.into(), messages(class))).collect();
-    messages.entry("bulk".into()).or_default().dispatched = node.endpoint().dispatched();
+    messages.entry("bulk".into()).or_default().dispatched =
+        node.endpoint().internals().dispatched();
     let looking = node.core().search_obstacle();
     json::Status {
         info: self::node(node),
@@ -53,7 +54,7 @@ pub(super) fn status(node: &Node, metrics: &Metrics) -> json::Status {
         degraded: count_degraded(node, &others),
         incidents: incidents.iter().map(|(it, age)| json::Incident::new(it, *age)).collect(),
         unreachable: count_unreachable(&others, |id| MemberReach::of(node, id)) as u64,
-        classical_peers: node.endpoint().classical_peers() as u64,
+        classical_peers: node.endpoint().internals().classical_peers() as u64,
         fallbacks: fallbacks(node, &others),
         messages,
         transports: transports.map(|one| (one.scheme.to_string(), transport(one))).collect(),

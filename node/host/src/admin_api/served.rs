@@ -252,7 +252,7 @@ impl Served {
             }
         };
         let mut task = JoinSet::new();
-        task.spawn_on(boxed(free), node.endpoint().runtime());
+        task.spawn_on(boxed(free), node.endpoint().internals().runtime());
         task
     }
 }

@@ -89,7 +89,7 @@ fn has_witness(node: &Node, members: &[MemberInfo]) -> bool {
         silence.is_some_and(|silence| silence <= limit)
     };
     // A node whose own packets are lost still hears members, but its sweep gets no reply.
-    let reach = node.gossip().watch_reach().borrow().count(node.id(), live());
+    let reach = node.gossip().internals().watch_reach().borrow().count(node.id(), live());
     reach > 0 && live().any(is_heard)
 }
 

@@ -24,7 +24,7 @@ impl SyncedMembers {
     pub(super) async fn view(&self) -> View {
         loop {
             let before = self.state.view();
-            self.state.tags_synced().await;
+            self.state.internals().tags_synced().await;
             let view = self.state.view();
             // The node has given up on those of the earlier members that still have no tags.
             let is_awaited =
@@ -55,7 +55,7 @@ pub(super) async fn within(
     view: impl Future<Output = View>,
 ) -> Result<View, HttpError> {
     timeout(limit, view).await.map_err(|_| {
-        let reason = node.protocols().why_not_joined();
+        let reason = node.protocols().internals().why_not_joined();
         try_again(
             reason
                 .as_deref()
@@ -67,7 +67,7 @@ pub(super) async fn within(
 /// Waits for a node that is about to find or to found its cluster, and fails with the reason if it has not. Cancel-safe.
 pub(super) async fn check_has_cluster(node: &Node) -> Result<(), HttpError> {
     node.core().await_search().await;
-    node.protocols().why_not_joined().map_or(Ok(()), |reason| Err(try_again(&reason)))
+    node.protocols().internals().why_not_joined().map_or(Ok(()), |reason| Err(try_again(&reason)))
 }
 
 fn try_again(reason: &str) -> HttpError {
@@ -78,7 +78,7 @@ fn try_again(reason: &str) -> HttpError {
 /// Fails with the reason while the cluster does not admit the node.
 pub(super) fn check_admitted(node: &Node) -> Result<(), HttpError> {
     let refusal = |why| Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
-    node.gossip().exclusion().map_or(Ok(()), refusal)
+    node.gossip().internals().exclusion().map_or(Ok(()), refusal)
 }
 
 /// Waits for the tags before members are shown. An operator also has to see a node that cannot join, and members
@@ -92,7 +92,7 @@ pub(super) async fn wait_for_tags(node: &Node) {
             () = node.core().join_status().first_round() => (),
             _ = members.wait_for(|all| all.iter().any(|member| member.status().is_live())) => (),
         }
-        node.state().look().await;
+        node.state().internals().look().await;
     };
     if node.core().join_status().has_joined() && timeout(SYNC_TIMEOUT, looking).await.is_err() {
         debug!("the members are listed although some have no tags yet");

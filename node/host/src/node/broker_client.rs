@@ -77,7 +77,7 @@ impl Node {
         let named = self.named_brokers().into_iter().map(|(host, ..)| host);
         let mut hosts = self.brokers().into_iter().map(|(host, _)| host).chain(named);
         let has_rivals = hosts.any(|host| host != broker);
-        let recorded = self.endpoint().member_session(broker).filter(|_| has_rivals);
+        let recorded = self.endpoint().internals().member_session(broker).filter(|_| has_rivals);
         let check = recorded.map(|(session, _)| {
             (session, self.call_bytes(broker, route_findings::PROTOCOL, []).timeout(CHECK_TIMEOUT))
         });
@@ -86,7 +86,8 @@ impl Node {
             let Some((recorded, call)) = check else { return false };
             // Any call reaches the process that runs now, whatever its result is.
             drop(call.await);
-            let live = node.upgrade().and_then(|node| node.endpoint().live_session(broker));
+            let live =
+                node.upgrade().and_then(|node| node.endpoint().internals().live_session(broker));
             let has_restarted = live.is_some_and(|live| live != recorded);
             debug!(%broker, has_restarted, "checked the start of a broker");
             has_restarted

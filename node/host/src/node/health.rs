@@ -70,7 +70,7 @@ impl Health {
                 .iter()
                 .filter(|id| **id != node.id())
                 .count(),
-            incidents: node.gossip().incidents(),
+            incidents: node.gossip().internals().incidents(),
             replaced: successors(node, &members).len(),
             unreachable: unreachable.count(),
             without_streams: verdicts

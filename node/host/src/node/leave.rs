@@ -67,7 +67,7 @@ impl Node {
     /// ```
     pub fn draining(&self) -> impl Future<Output = ()> + Send + use<> {
         let protocols = self.protocols().clone();
-        async move { protocols.draining().await }
+        async move { protocols.internals().draining().await }
     }
 }
 

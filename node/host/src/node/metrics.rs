@@ -71,7 +71,7 @@ pub(super) fn node_page(node: &Node) -> String {
 
 const KEY_EXCHANGE: &[Family<Endpoint>] = families! { |endpoint|
     /// Live members and connected peers that lack the post-quantum key exchange, such as those that only sign.
-    Gauge "rumormill_classical_peers" => endpoint.classical_peers();
+    Gauge "rumormill_classical_peers" => endpoint.internals().classical_peers();
 };
 
 const CLIENTS: &[Family<Followers>] = families! { |followers|

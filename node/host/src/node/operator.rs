@@ -220,12 +220,12 @@ impl Operator<'_> {
     /// Dropping the future may or may not prevent it.
     pub async fn remove(self, member: NodeId) -> Result<Removal, RemoveError> {
         let removal = self.core().admission().remove(member).await?;
-        self.0.gossip().recheck_tickets().await;
+        self.0.gossip().internals().recheck_tickets().await;
         let unlisted =
             self.0.wait_for_members(|members| members.iter().all(|it| it.node != member));
         drop(timeout(Duration::from_secs(1), unlisted).await);
         // After a restart, the member may be remembered without being listed.
-        self.0.gossip().removals().send(member).ok();
+        self.0.gossip().internals().removals().send(member).ok();
         Ok(removal)
     }
 

@@ -103,7 +103,7 @@ impl Node {
         let report = self.0.service_health.last.lock();
         match (self.state().local().readiness(), report.as_ref().is_some_and(Report::is_valid)) {
             (Readiness::Starting, true) if self.set_readiness(Readiness::Ready) => {
-                self.protocols().expect_workers(WORKER_TIMEOUT);
+                self.protocols().internals().expect_workers(WORKER_TIMEOUT);
                 info!("the node takes work, since its service is healthy");
             }
             (Readiness::Ready | Readiness::Degraded, false)

@@ -80,7 +80,10 @@ impl Node {
         let leave = async move |_node, deadline| Ok(leaving.leave(deadline).await?);
         self.before_leave(&format!("shards/{name}"), leave).map_err(|_| ShardsError::Leaving)?;
         core.spawn(task);
-        core.spawn(boxed(report_drops(self.gossip().watch_incidents(), hosted.clone())));
+        core.spawn(boxed(report_drops(
+            self.gossip().internals().watch_incidents(),
+            hosted.clone(),
+        )));
         self.0.shards.0.lock().push((name, hosted));
         Ok(shards)
     }

@@ -52,7 +52,7 @@ async fn start_on_endpoint(
     #[cfg(feature = "admin")]
     if loaded.settings.node.health_ttl.is_some() {
         // After a quick restart, callers still take this node for an owner.
-        starting.protocols.expect_workers(super::VACANCY_TIMEOUT);
+        starting.protocols.internals().expect_workers(super::VACANCY_TIMEOUT);
     }
     let listening = starting.listen(loaded).await;
     let listening = listening.map_err(|(addr, source)| StartError::Listen { addr, source })?;

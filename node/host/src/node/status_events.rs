@@ -46,7 +46,7 @@ pub type Tags = Arc<BTreeMap<String, String>>;
 impl StatusEvents {
     /// Follows the changes from now on.
     pub fn new(node: &Node) -> Self {
-        let (view, changes) = node.state().watch_known();
+        let (view, changes) = node.state().internals().watch_known();
         let reported = view.iter().filter_map(|member| {
             Some((member.id(), (collect_tags(member.tags()), member.readiness()?)))
         });
@@ -54,9 +54,9 @@ impl StatusEvents {
             state: node.state().clone(),
             changes,
             members: node.gossip().watch_records().1,
-            degraded: node.gossip().watch_degraded(),
+            degraded: node.gossip().internals().watch_degraded(),
             seen_degraded: node.gossip().degraded_members(),
-            incidents: node.gossip().watch_incidents(),
+            incidents: node.gossip().internals().watch_incidents(),
             seen_incidents: Incidents::default(),
             reported: reported.collect(),
             restarted: BTreeSet::new(),
@@ -85,7 +85,7 @@ impl StatusEvents {
     /// Returns the tags of the member that an event is about, as far as they have arrived.
     pub fn tags(&self, event: &Event) -> Tags {
         let Some(node) = event.member() else { return Tags::default() };
-        match (self.state.last_state(node), event) {
+        match (self.state.internals().last_state(node), event) {
             (Some(state), _) => collect_tags(state.tags()),
             (None, Event::Failed { .. } | Event::Left(_)) => {
                 let reported = self.reported.get(&node).map(|(tags, _)| tags);
@@ -133,7 +133,7 @@ impl StatusEvents {
             let name = find(&self.members.borrow(), node)
                 .filter(|member| member.status().is_live())
                 .map(|member| member.name.clone());
-            if let Some(name) = name.filter(|_| self.state.last_state(node).is_none()) {
+            if let Some(name) = name.filter(|_| self.state.internals().last_state(node).is_none()) {
                 let readiness =
                     if new.contains(&node) { Readiness::Degraded } else { Readiness::Ready };
                 self.report(node, &name, Tags::default(), readiness);

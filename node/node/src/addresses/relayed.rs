@@ -18,7 +18,7 @@ pub(crate) async fn warn_while_relayed(endpoint: Arc<Endpoint>) {
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         checks.tick().await;
-        let (relayed, direct) = endpoint.count_relayed_and_direct();
+        let (relayed, direct) = endpoint.internals().count_relayed_and_direct();
         match is_relayed.update(relayed > direct) {
             Some(true) => warn!(
                 relayed,

@@ -155,7 +155,8 @@ impl Admitter {
 
     /// Returns why all members refuse this node's ticket, if it has expired or is revoked.
     pub fn own_denial(&self) -> Option<Denied> {
-        let own = self.endpoint.still_admits(self.endpoint.node(), &self.endpoint.ticket());
+        let own =
+            self.endpoint.internals().still_admits(self.endpoint.node(), &self.endpoint.ticket());
         own.err().filter(|why| matches!(why, Denied::Expired | Denied::Revoked))
     }
 
@@ -293,7 +294,7 @@ impl Admitter {
     }
 
     fn now(&self) -> u64 {
-        self.endpoint.clock().unix_seconds()
+        self.endpoint.internals().clock().unix_seconds()
     }
 }
 

@@ -103,7 +103,7 @@ impl Directory {
         self.wanted.notified().await;
         self.search.ended().await;
         // A member that has just crashed sends no tags, and the clients must not wait for its failure.
-        timeout(SYNC_TIMEOUT, state.tags_synced()).await.unwrap_or_default();
+        timeout(SYNC_TIMEOUT, state.internals().tags_synced()).await.unwrap_or_default();
         loop {
             while self.state.lock().clear_if_unread() {
                 self.wanted.notified().await;
@@ -151,11 +151,12 @@ impl Directory {
     fn frame(&self, info: MemberInfo, summary: Option<MemberState>, view: &View) -> Bytes {
         let endpoint = &self.endpoint;
         let (features, (session, ticket)) = if info.node == endpoint.node() {
-            (Features::SUPPORTED, (endpoint.session(), endpoint.ticket()))
+            (Features::SUPPORTED, (endpoint.internals().session(), endpoint.ticket()))
         } else {
             // A member that the endpoint has dropped for room is worth an attempt.
-            let features = endpoint.peer_features(info.node).unwrap_or(Features::SUPPORTED);
-            (features, endpoint.member_session(info.node).unwrap_or_default())
+            let features =
+                endpoint.internals().peer_features(info.node).unwrap_or(Features::SUPPORTED);
+            (features, endpoint.internals().member_session(info.node).unwrap_or_default())
         };
         let features = if Mirror::degraded_in(view).contains(&info.node) {
             features.union(Features::IS_DEGRADED)
@@ -198,8 +199,8 @@ impl Directory {
 
     /// Whether a peer has stated that it is a client, and no member is known to have its key.
     fn is_client(&self, node: NodeId) -> bool {
-        let features = self.endpoint.peer_features(node).unwrap_or_default();
-        features.contains(Features::IS_CLIENT) && !self.endpoint.has_addrs(node)
+        let features = self.endpoint.internals().peer_features(node).unwrap_or_default();
+        features.contains(Features::IS_CLIENT) && !self.endpoint.internals().has_addrs(node)
     }
 
     /// Whether a peer is a client that has had no conn for long.
@@ -207,7 +208,7 @@ impl Directory {
         let endpoint = &self.endpoint;
         let heard = endpoint.peer_status(node).and_then(|status| status.last_heard);
         self.is_client(node)
-            && endpoint.live_session(node).is_none()
+            && endpoint.internals().live_session(node).is_none()
             && heard.is_none_or(|silence| silence >= CLIENT_TIMEOUT)
     }
 
@@ -228,7 +229,9 @@ impl Directory {
     async fn disconnected_from(&self, client: NodeId) {
         loop {
             let disconnected = self.disconnected.notified();
-            if self.state.lock().has_ended || self.endpoint.live_session(client).is_none() {
+            if self.state.lock().has_ended
+                || self.endpoint.internals().live_session(client).is_none()
+            {
                 return;
             }
             disconnected.await;

@@ -63,7 +63,7 @@ impl Follower {
         mirror: Mirror,
         status: Arc<Status>,
     ) -> Self {
-        let rng = StdRng::seed_from_u64(search.endpoint.session());
+        let rng = StdRng::seed_from_u64(search.endpoint.internals().session());
         let list = List::default();
         Self {
             search,
@@ -176,7 +176,7 @@ impl Follower {
         for entry in members.iter().filter_map(|node| self.list.get(*node)) {
             let addrs = entry.info.addresses.clone();
             // Without room for the peer, its attempt fails.
-            drop(self.search.endpoint.set_advertised_addrs(entry.info.node, addrs));
+            drop(self.search.endpoint.internals().set_advertised_addrs(entry.info.node, addrs));
         }
         let targets = members.into_iter().map(Target::Member).collect();
         self.search.clone().run(targets, self.rng.next_u64())
@@ -250,7 +250,8 @@ impl Follower {
                 MemberStatus::Left => Presence::Left,
             };
             if presence == Presence::Live {
-                let excluded = endpoint.set_advertised_addrs(node, info.addresses.clone());
+                let excluded =
+                    endpoint.internals().set_advertised_addrs(node, info.addresses.clone());
                 if let Some((addr, why)) = excluded.unwrap_or_default().first()
                     && !std::mem::replace(&mut self.has_warned_of_reach, true)
                 {
@@ -258,12 +259,17 @@ impl Follower {
                 }
             }
             if info.standing == MemberStatus::Alive {
-                endpoint.reset_backoff(node);
+                endpoint.internals().reset_backoff(node);
             }
             // The sender of the list has no ticket of a member that it has dropped from its peers.
             let known = ticket.is_empty().then(|| endpoint.peer_ticket(node)).flatten();
-            endpoint.set_advertised_features(node, *session, *features);
-            endpoint.set_member(node, presence, *session, known.unwrap_or_else(|| ticket.clone()));
+            endpoint.internals().set_advertised_features(node, *session, *features);
+            endpoint.internals().set_member(
+                node,
+                presence,
+                *session,
+                known.unwrap_or_else(|| ticket.clone()),
+            );
         }
     }
 

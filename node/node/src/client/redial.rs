@@ -30,7 +30,8 @@ pub(super) async fn keep_connected(endpoint: Arc<Endpoint>) {
             },
         };
         for node in nodes {
-            let is_needed = endpoint.live_session(node).is_none() && endpoint.awaits_reply(node);
+            let is_needed = endpoint.internals().live_session(node).is_none()
+                && endpoint.internals().awaits_reply(node);
             if is_needed && dialled.insert(node) {
                 dials.spawn(dial(endpoint.clone(), node));
             }
@@ -40,7 +41,7 @@ pub(super) async fn keep_connected(endpoint: Arc<Endpoint>) {
 
 /// Dials once, and returns when the next dial may begin.
 async fn dial(endpoint: Arc<Endpoint>, node: NodeId) -> NodeId {
-    endpoint.dial_peer(node).await;
+    endpoint.internals().dial_peer(node).await;
     sleep_until(Instant::now() + DIAL_INTERVAL).await;
     node
 }

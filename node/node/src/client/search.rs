@@ -94,7 +94,7 @@ impl Search {
                 addrs.map(Step::Resolved).map_err(|why| Failure::new(Cause::Unreachable, seed, why))
             }
             Target::Addr(addr) => {
-                let node = self.endpoint.connect_once(&addr).await;
+                let node = self.endpoint.internals().connect_once(&addr).await;
                 let node = node.map_err(|error| Failure::of_dial(&addr, &error))?;
                 self.open(node, addr.to_string()).await
             }

@@ -32,7 +32,7 @@ impl JoinLoop {
         if self.looks.samples.len() < MAX_SAMPLES {
             let endpoint = self.endpoint.clone();
             self.looks.samples.spawn(async move {
-                let node = endpoint.identify(&addr).await;
+                let node = endpoint.internals().identify(&addr).await;
                 (addr, node)
             });
         }

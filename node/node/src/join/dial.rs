@@ -42,27 +42,34 @@ impl JoinLoop {
         let tries_tcp = self.status.was_unanswered(&addr);
         async move {
             let has_tcp = tries_tcp && accepts_tcp(&screen, &addr).await;
-            let mut connected = endpoint.connect_first(&addr, &has_winner).await?;
+            let mut connected = endpoint.internals().connect_first(&addr, &has_winner).await?;
             // Over QUIC, a closed port looks like silence, for which a first node would wait for minutes.
             if matches!(connected, Err(Error::Timeout { .. }))
                 && search.is_waiting_as_first()
-                && let Some(refusal) = endpoint.refusal_of_port(&addr, PROBE_TIMEOUT).await
+                && let Some(refusal) =
+                    endpoint.internals().refusal_of_port(&addr, PROBE_TIMEOUT).await
             {
                 connected = Err(refusal);
             }
             let joined = match connected {
                 // It would send no members, and its successor may be listening long before the join times out.
-                Ok(node) if endpoint.named_sender(node).is_ok_and(|peer| peer.has_left()) => {
+                Ok(node)
+                    if endpoint
+                        .internals()
+                        .named_sender(node)
+                        .is_ok_and(|peer| peer.has_left()) =>
+                {
                     Err(Reason::Leaving)
                 }
                 Ok(node) => {
                     search.ask_before_join(node);
-                    gossip.join_connected(node).await.map_err(Reason::Join)
+                    gossip.internals().join_connected(node).await.map_err(Reason::Join)
                 }
                 Err(error) if has_tcp && is_unanswered(&error) => Err(Reason::OnlyTcp(error)),
-                Err(error @ Error::Timeout { .. }) => {
-                    Err(Reason::Timeout { error, advice: endpoint.timeout_advice([&addr]) })
-                }
+                Err(error @ Error::Timeout { .. }) => Err(Reason::Timeout {
+                    error,
+                    advice: endpoint.internals().timeout_advice([&addr]),
+                }),
                 Err(error) => Err(Reason::Join(error.into())),
             };
             Some((addr, joined))

@@ -163,7 +163,7 @@ impl Store {
     ) {
         let mut events = gossip.events();
         let mut urgent_events = gossip.events();
-        let mut removals = gossip.removals().subscribe();
+        let mut removals = gossip.internals().removals().subscribe();
         let state = self.state().await;
         let mut written = state.lock().members.text();
         let mut debt_until = Instant::now();

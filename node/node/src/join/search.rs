@@ -79,10 +79,10 @@ impl ClusterSearch {
         // Weak, so that neither keeps the node running.
         let weak = Arc::downgrade(&search);
         let receiver = weak.clone();
-        gossip.set_search_handler(Box::new(move |from, bytes| {
+        gossip.internals().set_search_handler(Box::new(move |from, bytes| {
             receiver.upgrade().inspect(|search| search.receive(from, bytes));
         }));
-        protocols.explain_joining(Box::new(move || weak.upgrade()?.obstacle()));
+        protocols.internals().explain_joining(Box::new(move || weak.upgrade()?.obstacle()));
         search
     }
 
@@ -150,7 +150,7 @@ impl ClusterSearch {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut warn_at = Some(Instant::now() + WARN_AFTER);
         loop {
-            let changed = self.gossip.members_changed();
+            let changed = self.gossip.internals().members_changed();
             self.observe_network();
             let Some((due, wait_end)) = self.update(|state| {
                 (state.rules.take_due(Instant::now()), state.wait.end(self.signs(state)).0)
@@ -161,7 +161,7 @@ impl ClusterSearch {
             due.asks.into_iter().for_each(|node| self.send(node, &Message::Question));
             if let Some(node) = due.exchange {
                 debug!(%node, "a member of the cluster knows further members; exchanging state");
-                self.gossip.exchange_members(node).await;
+                self.gossip.internals().exchange_members(node).await;
             }
             // A node that reaches no member has warned of each address.
             if warn_at.take_if(|at| Instant::now() >= *at).is_some()
@@ -245,7 +245,7 @@ impl ClusterSearch {
         }
         // Otherwise the dialers are newcomers, which keep dialling each other throughout a cold start.
         if is_alone || self.status.has_timeout() {
-            signs.dialled_at = self.endpoint.last_accepted_handshake();
+            signs.dialled_at = self.endpoint.internals().last_accepted_handshake();
         }
         signs
     }
@@ -282,7 +282,7 @@ impl ClusterSearch {
     }
 
     fn send(&self, to: NodeId, message: &Message) {
-        self.gossip.send_search(to, &message.encode());
+        self.gossip.internals().send_search(to, &message.encode());
     }
 
     /// Returns the live members, the oldest first.

@@ -17,7 +17,7 @@ pub(super) async fn next_turn(endpoint: &Endpoint, gossip: &Gossip) {
 
 /// Waits for the next turn of any member, and returns its number. Cancel-safe.
 pub(super) async fn any_turn(endpoint: &Endpoint) -> u64 {
-    let now = endpoint.clock().millis();
+    let now = endpoint.internals().clock().millis();
     sleep_until(Instant::now() + Duration::from_millis(TURN_MS - now % TURN_MS)).await;
     now / TURN_MS + 1
 }

@@ -18,7 +18,7 @@ impl JoinLoop {
     pub(super) fn watch_seed(&mut self, turn: u64) {
         let Some(seed) = self.gossip.read_members(|all| self.watched_seed(all)) else { return };
         if turn.is_multiple_of(TURNS_PER_PROBE) {
-            self.endpoint.probe_peer(seed);
+            self.endpoint.internals().probe_peer(seed);
         }
         let silence = self.endpoint.peer_status(seed).and_then(|status| status.last_heard);
         if silence.is_some_and(|silence| silence >= SILENCE_TIMEOUT) {

@@ -132,9 +132,9 @@ impl NodeCore {
     /// Takes a poll of the interfaces, and closes the conns at addresses that are lost for good.
     fn use_listing(&self, listing: Listing, addresses: &mut MachineAddresses) {
         let lost = addresses.update(&listing.connected);
-        self.endpoint.set_local_ips(listing.local_ips);
+        self.endpoint.internals().set_local_ips(listing.local_ips);
         if !lost.is_empty() {
-            self.endpoint.close_conns_at(&lost);
+            self.endpoint.internals().close_conns_at(&lost);
         }
     }
 
@@ -200,7 +200,7 @@ async fn follow_addresses(
         let node = node.upgrade().filter(|node| !node.is_leaving());
         let Some(node) = node else { return };
         let usable = advertise::usable(addresses.current());
-        let in_use = node.endpoint.ips_with_members(&usable);
+        let in_use = node.endpoint.internals().ips_with_members(&usable);
         evidence.update(&usable, &in_use, Instant::now());
         node.use_ips(MachineIps::new(addresses.current(), evidence.preferred())).await;
     }

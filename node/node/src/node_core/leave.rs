@@ -47,7 +47,7 @@ impl NodeCore {
         let has_ended = tokio::select! {
             biased;
             // Each reply would need a handshake, which ends the calls to the process that has the key now.
-            _ = self.gossip.key_conflict() => self.protocols.drain(Instant::now()).await,
+            _ = self.gossip.key_conflict() => self.protocols.internals().drain(Instant::now()).await,
             has_ended = self.drain_protocols(schedule, handle, after_hooks, open_calls) => has_ended,
         };
         drained.note("calls and streams", has_ended);
@@ -98,19 +98,22 @@ impl NodeCore {
         open_calls: impl Future,
     ) -> bool {
         let Self { gossip, protocols, state, leave_hooks, .. } = self;
-        if (protocols.is_in_use() || !leave_hooks.is_empty()) && !gossip.is_over() {
-            state.announce_drain();
-            timeout(schedule.allowed / 3, protocols.draining()).await.unwrap_or_default();
+        if (protocols.internals().is_in_use() || !leave_hooks.is_empty()) && !gossip.is_over() {
+            state.internals().announce_drain();
+            timeout(schedule.allowed / 3, protocols.internals().draining())
+                .await
+                .unwrap_or_default();
         }
         // The node's own tables may move its keys later than the members do. A hook that began earlier would find
         // nothing to send, or send it to this node, and succeed.
         let limit = schedule.remaining().saturating_sub(schedule.allowed / 3);
-        let have_moved = leave_hooks.is_empty() || timeout(limit, state.keys_moved()).await.is_ok();
+        let have_moved =
+            leave_hooks.is_empty() || timeout(limit, state.internals().keys_moved()).await.is_ok();
         // A hook may wait for a task or a handler that ends with the drain, even if the members are late.
-        protocols.set_handed_over(true);
+        protocols.internals().set_handed_over(true);
         self.run_leave_hooks(schedule.drain_end, have_moved, handle).await;
         after_hooks.await;
-        let has_ended = protocols.drain(schedule.drain_end).await;
+        let has_ended = protocols.internals().drain(schedule.drain_end).await;
         // A service in another process cannot await its calls before the leave. Its handlers may have made some.
         timeout_at(schedule.drain_end, open_calls).await.is_ok() && has_ended
     }
@@ -122,22 +125,22 @@ impl NodeCore {
         let protocols = self.protocols.clone();
         let state = self.state.clone();
         let probe_timeout = self.settings.lock().gossip.probe_timeout;
-        let mut is_draining = state.watch_draining();
+        let mut is_draining = state.internals().watch_draining();
         async move {
             while is_draining.wait_for(|is_draining| *is_draining).await.is_ok() {
                 let hand_over = async {
-                    let settle = state.pushed().await;
+                    let settle = state.internals().pushed().await;
                     if !gossip.live_members().is_empty() {
                         // The probe timeout is for the further hops of the state, and for the last calls.
                         sleep_until(Instant::now() + settle + probe_timeout).await;
                     }
                     debug!(?settle, "the node drains, and callers choose other members by now");
-                    protocols.set_handed_over(true);
+                    protocols.internals().set_handed_over(true);
                     pending().await
                 };
                 tokio::select! {
                     biased;
-                    _ = is_draining.changed() => protocols.set_handed_over(false),
+                    _ = is_draining.changed() => protocols.internals().set_handed_over(false),
                     () = hand_over => (),
                 }
             }
@@ -152,25 +155,26 @@ impl NodeCore {
         drained: &mut DrainReport,
     ) -> (Option<LeaveReport>, CloseReport) {
         let Self { gossip, protocols, state, .. } = self;
-        state.refuse_changes();
+        state.internals().refuse_changes();
         if self.join_status.has_joined() && self.unheard() != (0, 0, 0) {
             self.wait_to_be_found(schedule).await;
         }
         // A stuck handler has used up the time to drain, and must not cost these changes.
-        let is_flushed = timeout_at(schedule.late_drain_end(), state.flushed()).await.is_ok();
+        let is_flushed =
+            timeout_at(schedule.late_drain_end(), state.internals().flushed()).await.is_ok();
         let leave = gossip.leave(schedule.remaining()).await;
         let is_confirmed = leave.is_some_and(|leave| leave.confirmed > 0);
         let (topics, rumors, changes) =
             if is_confirmed || self.is_whole_cluster() { (0, 0, 0) } else { self.unheard() };
         drained.note("state and shared values", is_flushed && changes == 0);
-        drained.note("topics", topics == 0 && !gossip.has_undelivered_topics());
+        drained.note("topics", topics == 0 && !gossip.internals().has_undelivered_topics());
         drained.note("rumors", rumors == 0);
         drained.unsent_broadcasts = topics + rumors;
         drained.unsent_changes = changes;
         let have_ended = timeout_at(schedule.drain_end, last_calls).await.is_ok();
         drained.note("calls of the admin API", have_ended);
         // Handlers have gone on meanwhile. From here on, their replies are not sent.
-        for (name, work) in protocols.unfinished_work() {
+        for (name, work) in protocols.internals().unfinished_work() {
             drained.cut_protocols.push(name.into());
             drained.refused_calls += work.refused_calls;
             drained.dropped_calls += work.calls;
@@ -195,8 +199,12 @@ impl NodeCore {
 
     /// Counts the topic messages, the rumors and the changes of shared values that no member has got.
     fn unheard(&self) -> (u64, u64, u64) {
-        let changes = self.gossip.unheard_changes().load(Relaxed);
-        (self.gossip.unheard_topic_messages(), self.gossip.unheard_rumors(), changes)
+        let changes = self.gossip.internals().unheard_changes().load(Relaxed);
+        (
+            self.gossip.internals().unheard_topic_messages(),
+            self.gossip.internals().unheard_rumors(),
+            changes,
+        )
     }
 
     /// Sends the queued messages, and closes all conns.
@@ -223,7 +231,7 @@ impl NodeCore {
             None => join_status.misses_cluster(&members),
         };
         search.has_cluster()
-            && gossip.exclusion().is_none()
+            && gossip.internals().exclusion().is_none()
             && !misses_members
             && !members.iter().any(|member| member.status().is_live())
     }

@@ -18,7 +18,7 @@ impl NodeCore {
         let settings = self.settings_of_reload(loaded);
         let mut change = self.settings.lock().change_to(&settings).into_live()?;
         loaded.issuing.report_secrets(&self.admitter.secret_fingerprints(), &mut change);
-        self.state.check(&self.tag_changes(&settings))?;
+        self.state.internals().check(&self.tag_changes(&settings))?;
         Ok(change)
     }
 
@@ -47,12 +47,12 @@ impl NodeCore {
         let OwnProfile { profile, .. } = OwnProfile::new(&settings, self.bound(), ips, metadata)?;
         commit()?;
         let tags = self.tag_changes(&settings);
-        self.state.apply(tags)?;
+        self.state.internals().apply(tags)?;
         // The node's record has the ticket, too.
         let is_record_changed = self.admitter.reload(loaded) || profile != current.profile;
-        self.gossip.set_relaying(settings.relay);
-        self.gossip.set_crash_detection(settings.crash_detection);
-        self.gossip.set_degradation(settings.degradation);
+        self.gossip.internals().set_relaying(settings.relay);
+        self.gossip.internals().set_crash_detection(settings.crash_detection);
+        self.gossip.internals().set_degradation(settings.degradation);
         loaded.warnings().iter().for_each(|problem| warn!("{problem}"));
         *self.settings.lock() = settings.clone();
         self.join_addrs.send_if_modified(|addrs| {
@@ -67,7 +67,7 @@ impl NodeCore {
             warn_of_undiallable(&self.registry, &settings, &self.addresses, &current.addresses());
             current.log_omitted(&settings, &self.addresses);
         }
-        self.gossip.recheck_admission().await;
+        self.gossip.internals().recheck_admission().await;
         Ok(change)
     }
 

@@ -19,7 +19,7 @@ use crate::{
 
 /// Returns the verdicts that have a fault, of the live ones among `members`.
 pub fn faulty_routes(endpoint: &Endpoint, members: &[MemberInfo]) -> Vec<(NodeId, RouteVerdict)> {
-    let troubled = endpoint.troubled_peers().into_iter().map(|peer| peer.node);
+    let troubled = endpoint.internals().troubled_peers().into_iter().map(|peer| peer.node);
     let live = troubled.filter(|node| is_live(members, *node));
     let verdicts = live.filter_map(|node| Some((node, endpoint.route_verdict(node)?)));
     verdicts.filter(|(_, verdict)| verdict.fault.is_some()).collect()
@@ -96,7 +96,7 @@ async fn test(endpoint: Arc<Endpoint>, node: NodeId) -> Vec<Finding> {
         scheme: addr.scheme().into(),
         reason: reason.into(),
     };
-    let tests = endpoint.test_transports(node).await;
+    let tests = endpoint.internals().test_transports(node).await;
     let mut findings = Vec::new();
     for (addr, RouteReport { node, carries_long, loss, problem, only_own_socket, .. }) in &tests {
         let kind = match (node, carries_long) {
@@ -114,7 +114,7 @@ async fn test(endpoint: Arc<Endpoint>, node: NodeId) -> Vec<Finding> {
         }
     }
     if tests.iter().all(|(_, report)| report.node.is_none())
-        && let Some((addr, report)) = endpoint.test_open_conn(node).await
+        && let Some((addr, report)) = endpoint.internals().test_open_conn(node).await
         && report.round_trip.is_some()
         && addr.scheme() != RELAY
     {

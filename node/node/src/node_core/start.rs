@@ -111,7 +111,7 @@ impl Starting {
         let Self { endpoint, registry, protocols, inboxes, options, .. } = self;
         // Without its inboxes, the endpoint drops direct messages and gossip.
         drop(inboxes);
-        endpoint.declare_client();
+        endpoint.internals().declare_client();
         let seeds = Seed::all(endpoint.node(), registry, &loaded.settings, options.sources);
         Client::connect(endpoint, protocols, seeds, loaded).await
     }
@@ -164,9 +164,9 @@ impl Starting {
             seed,
         );
         let gossip = Arc::new(gossip?);
-        gossip.set_relaying(settings.relay);
-        gossip.set_crash_detection(settings.crash_detection);
-        gossip.set_degradation(settings.degradation);
+        gossip.internals().set_relaying(settings.relay);
+        gossip.internals().set_crash_detection(settings.crash_detection);
+        gossip.internals().set_degradation(settings.degradation);
         routes::serve(&endpoint, &gossip, &protocols);
         let (join_addrs, join_addrs_receiver) = watch::channel(settings.join.clone());
         let advertised = watch::Sender::new(own.addresses());

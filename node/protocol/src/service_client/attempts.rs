@@ -366,7 +366,7 @@ impl<'a, T, E, F: Future<Output = Result<T, CallError<E>>>> Attempts<'a, F> {
             client.0.protocols.0.count_error(kind);
             let failure = if is_closed {
                 kind.into()
-            } else if let Some(reason) = client.0.protocols.why_not_joined() {
+            } else if let Some(reason) = client.0.protocols.internals().why_not_joined() {
                 Failure::new(kind, reason)
             } else {
                 let service = &client.0.description;

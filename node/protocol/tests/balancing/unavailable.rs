@@ -301,7 +301,7 @@ async fn the_decision_of_a_slow_handler_survives_loss_and_repeated_opens() {
     }
     pause(100 * SECOND).await;
     assert_eq!(b.protocols.stats().served["down/1"].unavailable, 40);
-    assert_eq!(b.protocols.unfinished_streams(), 0);
+    assert_eq!(b.protocols.internals().unfinished_streams(), 0);
 }
 
 async fn with_two_of_four_down(protocol: fn(bool) -> Protocol) -> Fleet {

@@ -170,7 +170,7 @@ impl<T: Merge> Holder<T> {
         if let Ok(result) = timeout(JOIN_TIMEOUT, self.synced(|_| true)).await {
             return result;
         }
-        match self.driver.protocols.why_not_joined() {
+        match self.driver.protocols.internals().why_not_joined() {
             Some(reason) => Err(SharedError::NotJoined { reason: reason.into() }),
             None => self.synced(|_| true).await,
         }

@@ -36,10 +36,10 @@ pub(super) async fn owners(mut request: Request<'_>) -> Reply {
     check_has_cluster(&node).await?;
     let state = node.state();
     let view = within(&node, SYNC_TIMEOUT, SyncedMembers::of(&node).view()).await?;
-    let followed = state.followed_ownership(&key.name).filter(|_| key.rules.is_none());
+    let followed = state.internals().followed_ownership(&key.name).filter(|_| key.rules.is_none());
     let (partition, owners) = match &followed {
         Some(ownership) => (ownership.partition(&key.key), ownership.owners(&key.key).to_vec()),
-        None => state.locate(&key.placement(state), key.key.as_bytes()),
+        None => state.internals().locate(&key.placement(state), key.key.as_bytes()),
     };
     let owners = owners.into_iter().map(|owner| named(owner, &view)).collect();
     Ok(json_response(&json::KeyOwners { followed: followed.is_some(), partition, owners }))
@@ -55,7 +55,7 @@ impl Key {
     }
 
     pub(super) fn placement(&self, state: &ClusterState) -> Placement {
-        let known = self.rules.clone().or_else(|| state.followed_placement(&self.name));
+        let known = self.rules.clone().or_else(|| state.internals().followed_placement(&self.name));
         known.unwrap_or_else(|| Placement::new(&self.name))
     }
 }
@@ -66,7 +66,7 @@ impl RecentOwners {
         let index = recent.iter().position(|(known, _)| *known == placement);
         let owners = match index.and_then(|index| recent.remove(index)) {
             Some((_, owners)) => owners,
-            None => state.unlisted_owners(placement.clone()),
+            None => state.internals().unlisted_owners(placement.clone()),
         };
         recent.push_front((placement, owners.clone()));
         recent.truncate(MAX_RECENT);

@@ -29,7 +29,7 @@ pub(super) async fn ping(mut request: Request<'_>) -> Reply {
     request.conn.set_timeout(None);
     if to.contains("://") {
         let addr = other_addr(&node, &to)?;
-        let report = node.endpoint().test_route(&addr, None).await;
+        let report = node.endpoint().internals().test_route(&addr, None).await;
         return Ok(json_response(&[route_test((addr, report))]));
     }
     let id = find_member(&node, &to)?;
@@ -43,7 +43,7 @@ pub(super) async fn transports(mut request: Request<'_>) -> Reply {
     let _permit = request.acquire(|limits| &limits.actions).await?;
     request.conn.set_timeout(None);
     let id = find_member(&node, &to)?;
-    let mut tests = node.endpoint().test_transports(id).await;
+    let mut tests = node.endpoint().internals().test_transports(id).await;
     // If this node dials none of its addresses, the test of each has the reason.
     if tests.is_empty() {
         tests = test_addresses(&node, id).await?;
@@ -105,7 +105,7 @@ async fn test_addresses(node: &Node, id: NodeId) -> Result<Vec<(Addr, RouteRepor
     let addresses = addresses.ok_or_else(|| {
         HttpError::new(StatusCode::NOT_FOUND, "no such member is known; ping its address instead")
     })?;
-    let reports = node.endpoint().test_routes(&addresses, id).await;
+    let reports = node.endpoint().internals().test_routes(&addresses, id).await;
     Ok(addresses.into_iter().zip(reports).collect())
 }
 
@@ -117,7 +117,7 @@ async fn with_open_conn(
 ) -> Vec<json::RouteTest> {
     let mut routes: Vec<_> = tests.into_iter().map(route_test).collect();
     if !routes.iter().any(|route| route.admitted)
-        && let Some(test) = node.endpoint().test_open_conn(id).await
+        && let Some(test) = node.endpoint().internals().test_open_conn(id).await
     {
         routes.push(json::RouteTest { indirect: true, ..route_test(test) });
     }

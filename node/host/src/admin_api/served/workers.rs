@@ -142,7 +142,9 @@ impl Workers {
         if let Some(stopping) = &mut *self.stopping.lock() {
             stopping.retain(|calls| calls.strong_count() > 0);
             let unfinished: usize = stopping.iter().map(mpsc::WeakSender::strong_count).sum();
-            node.protocols().set_concurrency(&self.protocol, self.concurrency() + unfinished);
+            node.protocols()
+                .internals()
+                .set_concurrency(&self.protocol, self.concurrency() + unfinished);
         }
     }
 

@@ -105,7 +105,7 @@ impl Admitter {
         let config = Config {
             ticket: issuer.sign(&IssuerKey::ticket_for(key.node(), "", self.now() + DAY)),
             admission: self.policy().rules_with(&self.revoked.lock()),
-            clock: self.endpoint.clock(),
+            clock: self.endpoint.internals().clock(),
             ..loaded.endpoint()
         };
         Endpoint::start(registry.into(), key, config).ok().map(|(endpoint, _)| endpoint.into())
@@ -118,7 +118,8 @@ impl Admitter {
         protocols: Protocols,
         addr: Addr,
     ) -> Option<()> {
-        self.learn_revocations(&protocols, endpoint.connect_once(&addr).await.ok()?).await
+        self.learn_revocations(&protocols, endpoint.internals().connect_once(&addr).await.ok()?)
+            .await
     }
 
     /// Takes the lists of a node. One reply may not hold them all.

@@ -39,7 +39,7 @@ impl Context {
     /// Returns the present exclusion, and has the layers follow it.
     pub(crate) fn check_exclusion(&self) -> Option<Exclusion> {
         let mut was_removed = self.admitter.was_removed.lock();
-        let before = self.gossip.exclusion();
+        let before = self.gossip.internals().exclusion();
         let own_denial = self.admitter.lasting_denial();
         *was_removed |= self.join_status.take_revocation();
         if !*was_removed && before.is_none() && own_denial.is_none() && !self.is_refused_by_any() {
@@ -54,8 +54,8 @@ impl Context {
         let exclusion = answers.exclusion(*was_removed, own_denial);
         let exclusion = exclusion.or_else(|| is_still_refused.then_some(Exclusion::Refused));
         if exclusion != before {
-            self.protocols.set_exclusion(exclusion.map(|why| why.to_string().into()));
-            self.gossip.set_exclusion(exclusion);
+            self.protocols.internals().set_exclusion(exclusion.map(|why| why.to_string().into()));
+            self.gossip.internals().set_exclusion(exclusion);
             if let Some(why) = exclusion {
                 warn!(
                     ?answers,

@@ -84,7 +84,7 @@ impl Admitter {
         let id = SecretKey::from_bytes(&seed).node();
         let invitation = Invitation {
             seed,
-            ticket: self.endpoint.sign_invitation(issuer.key.key(), id, not_after),
+            ticket: self.endpoint.internals().sign_invitation(issuer.key.key(), id, not_after),
             issuer: issuer.key.id(),
             other_issuers: Vec::new(),
             not_after,

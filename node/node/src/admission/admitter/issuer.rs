@@ -41,7 +41,8 @@ impl Context {
                 self.admitter.on_disk(move |this| this.renew(caller, &signed)).await?
             }
             TicketRequest::Redeem(redeem)
-                if self.admitter.endpoint.is_invited(caller) && redeem.is_proven(caller) =>
+                if self.admitter.endpoint.internals().is_invited(caller)
+                    && redeem.is_proven(caller) =>
             {
                 self.redeem(caller, &redeem)
                     .await

@@ -265,7 +265,8 @@ impl Admitter {
                 if start == 0 && issued.digest() == digest {
                     return Ok(Vec::new());
                 }
-                let max = self.endpoint.named_sender(caller).map_or(0, |it| it.max_message());
+                let max =
+                    self.endpoint.internals().named_sender(caller).map_or(0, |it| it.max_message());
                 let max = max.saturating_sub(OVERHEAD).min(MAX_REPLY_BYTES);
                 Ok(encode_entries(issued.entries().skip(start as usize), max))
             }

@@ -102,7 +102,7 @@ impl<M: Members> Renewer<'_, M> {
             warned_at: 0,
             unsaved_ticket: None,
             unsaved_lifetime: None,
-            rng: StdRng::seed_from_u64(admitter.endpoint.session()),
+            rng: StdRng::seed_from_u64(admitter.endpoint.internals().session()),
         };
         let saved = self.load_lifetime().await;
         *admitter.learned_lifetime.lock() = saved;

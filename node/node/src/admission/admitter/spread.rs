@@ -53,7 +53,7 @@ impl Context {
     pub(super) async fn spread_revocations(&self) {
         let admitter = &self.admitter;
         let mut events = self.gossip.events();
-        let rng = StdRng::seed_from_u64(admitter.endpoint.session());
+        let rng = StdRng::seed_from_u64(admitter.endpoint.internals().session());
         let mut exchanges = Exchanges { context: self, running: JoinSet::new(), members: 0, rng };
         let mut next_round = Instant::now() + MIN_INTERVAL;
         let mut has_joined = false;
@@ -66,7 +66,7 @@ impl Context {
                 () = admitter.revoked_changed.notified() => {
                     let learned = self.log_removals();
                     admitter.sign_removals_again();
-                    self.gossip.recheck_tickets().await;
+                    self.gossip.internals().recheck_tickets().await;
                     exchanges.with_random(|members| members.max(1).ilog2() as usize + EXTRA_FANOUT);
                     if let Err(error) = admitter.save_removals(learned).await {
                         warn!("{}; this node tries again, and may miss removals after a restart until then", with_causes(&error));
@@ -145,7 +145,8 @@ impl Admitter {
     /// Returns the digest, and the lists that are wanted. If they do not fit into a message to this node,
     /// each message has others of them.
     fn message(&self, to: NodeId, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-        let max = self.endpoint.named_sender(to).map_or(0, |sender| sender.max_message());
+        let max =
+            self.endpoint.internals().named_sender(to).map_or(0, |sender| sender.max_message());
         let revoked = self.revoked.lock();
         let mut lists: Vec<_> = revoked.lists().filter(|list| is_wanted(list)).collect();
         // Each list follows its length, and an unknown node has no limit yet.
@@ -158,7 +159,7 @@ impl Admitter {
                 );
             });
         }
-        let first = (self.endpoint.clock().micros() as usize).checked_rem(lists.len());
+        let first = (self.endpoint.internals().clock().micros() as usize).checked_rem(lists.len());
         lists.rotate_left(first.unwrap_or(0));
         [&revoked.digest()[..], &encode(lists.into_iter(), max.saturating_sub(OVERHEAD))].concat()
     }

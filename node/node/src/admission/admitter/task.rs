@@ -85,7 +85,7 @@ impl Context {
             before = denial;
             // Otherwise the clock of this machine may be wrong.
             if denial != Some(Denied::Expired) {
-                self.gossip.recheck_tickets().await;
+                self.gossip.internals().recheck_tickets().await;
             }
             let is_unsaved =
                 self.admitter.state_dir.is_some() && self.admitter.is_unsaved.load(SeqCst);

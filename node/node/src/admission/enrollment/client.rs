@@ -132,7 +132,7 @@ impl<'a> Client<'a> {
         let mut reasons = Vec::new();
         let mut remedy = self.addresses.is_empty().then_some(INVITE_AGAIN);
         for addr in &self.addresses {
-            let error = match endpoint.connect_once(addr).await {
+            let error = match endpoint.internals().connect_once(addr).await {
                 Ok(inviter) => return Ok(inviter),
                 Err(error) => error,
             };
