@@ -1,7 +1,7 @@
 //! Runs the code in the guides as doctests. The examples are in `bin/`, and use nothing of this library.
 
 /// Compiles and runs the code in README.md. `dev/tidy` checks that rumormill/README.md has the same.
-#[cfg(doctest)]
+#[cfg(all(doctest, unix))]
 #[doc = include_str!("../../README.md")]
 struct Readme;
 
@@ -69,6 +69,16 @@ struct ClientsPage;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/joining.md")]
 struct JoiningPage;
+
+/// Compiles and runs the code in docs/guide/gossip.md.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/gossip.md")]
+struct GossipPage;
+
+/// Compiles and runs the code in docs/guide/choosing-a-transport.md.
+#[cfg(all(doctest, unix))]
+#[doc = include_str!("../../docs/guide/choosing-a-transport.md")]
+struct ChoosingPage;
 
 /// Compiles and runs the code in docs/guide/own-gossip.md.
 #[cfg(doctest)]

@@ -9,8 +9,8 @@
 use std::{env, error::Error, process::ExitCode, sync::Arc, time::Duration};
 
 use rumormill::{
-    endpoint::pool::{Idempotency, Limits, Pool},
     identity::SecretKey,
+    pool::{Idempotency, Limits, Pool},
     transport::{Limits as ServeLimits, Target, serve, with_causes},
 };
 use tokio::task::JoinSet;
