@@ -42,7 +42,6 @@ use rumormill_registry::Registry;
 use rumormill_transport_api::Addr;
 use tokio::sync::broadcast;
 
-#[doc(hidden)]
 pub use self::membership::{ClusterBrokers, Membership};
 pub use self::{
     builders::{PublishBuilder, RequestBuilder, SubscribeBuilder},

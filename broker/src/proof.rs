@@ -7,7 +7,6 @@ use crate::wire::NONCE;
 // Complete: a conn has two ends.
 /// The side that signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Side {
     /// The broker, in its Welcome.
     Broker,
@@ -24,7 +23,6 @@ pub enum Side {
 /// client knows which broker it expects. Over a transport without encryption, an attacker who can
 /// change the traffic can still send frames in the client's name after the handshake: see
 /// docs/operate/security.md.
-#[doc(hidden)]
 pub fn proof_digest(
     side: Side,
     client: Option<NodeId>,

@@ -48,7 +48,6 @@ mod trust;
 mod validate;
 mod write_loop;
 
-#[doc(hidden)]
 pub use self::identity::ClusterMembers;
 pub use self::queue_admin::{ParkedJob, QueueError};
 #[cfg(feature = "nats")]

@@ -37,5 +37,4 @@ mod verified_dial;
 
 pub use error::{Error, Result};
 pub use registry::Registry;
-#[doc(hidden)]
 pub use {catalog::Catalog, verified_dial::VerifiedDial};

@@ -231,7 +231,7 @@
 //! | `mem` | a simulated network, for tests | stays in the process |
 //!
 //! To add the transport of another crate, link it with `use my_transport as _;`. It registers itself through
-//! `inventory`. [`registry()`] shows how to use transports without a node, and the module [`transport`] shows how to
+//! `inventory`. [`registry()`] shows how to use transports without a node, and the module [`transport`] says how to
 //! write one.
 //!
 #![doc = include_str!("../features.md")]
@@ -253,18 +253,42 @@
 #![cfg_attr(not(all(feature = "broker", feature = "node")), doc = "[`broker_server`]: #features")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// Each module lists what programs need of a crate. `.ci/run docs` compares the result with dev/api.txt.
+#[cfg(feature = "admin")]
+pub mod admin;
+#[cfg(feature = "broker")]
+pub mod broker;
+#[cfg(all(feature = "broker", feature = "node"))]
+pub mod broker_server;
+#[cfg(feature = "cli")]
+pub mod cli;
+#[cfg(feature = "node")]
+pub mod config;
+pub mod discovery;
+#[cfg(feature = "endpoint")]
+pub mod endpoint;
+#[cfg(feature = "gossip")]
+pub mod gossip;
+#[cfg(feature = "keys")]
+pub mod identity;
+#[cfg(feature = "node")]
+pub mod node;
+#[cfg(feature = "pool")]
+pub mod pool;
+#[cfg(feature = "node")]
+pub mod protocol;
+#[cfg(feature = "typed")]
+pub mod shards;
+#[cfg(feature = "node")]
+pub mod state;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[cfg(feature = "node")]
+pub mod tickets;
+pub mod transport;
+
 mod transports;
 
-#[cfg(feature = "broker")]
-#[doc(inline)]
-pub use rumormill_broker as broker;
-#[cfg(feature = "cli")]
-#[doc(inline)]
-pub use rumormill_cli as cli;
-#[doc(inline)]
-pub use rumormill_discovery as discovery;
 // Links the sources.
 #[cfg(any(
     feature = "discover-exec",
@@ -276,37 +300,16 @@ pub use rumormill_discovery as discovery;
 use rumormill_discovery_sources as _;
 #[cfg(feature = "endpoint")]
 #[doc(inline)]
-pub use rumormill_endpoint as endpoint;
-#[cfg(feature = "endpoint")]
-#[doc(inline)]
 pub use rumormill_endpoint::Secret;
-#[cfg(feature = "gossip")]
-#[doc(inline)]
-pub use rumormill_gossip as gossip;
 #[cfg(feature = "gossip")]
 #[doc(no_inline)]
 pub use rumormill_gossip::Compression;
-#[cfg(feature = "admin")]
-#[doc(inline)]
-pub use rumormill_host::admin;
-#[cfg(all(feature = "broker", feature = "node"))]
-#[doc(inline)]
-pub use rumormill_host::broker_server;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use rumormill_host::{
     Admission, Client, FollowError, Inbox, Message, Node, NodeBuilder, Preset, Rumor, RumorEvent,
-    Setup, SetupError, StartError, Topic, TopicEvent, config, node, tickets,
+    Setup, SetupError, StartError, Topic, TopicEvent,
 };
-#[cfg(feature = "keys")]
-#[doc(inline)]
-pub use rumormill_identity as identity;
-#[cfg(feature = "pool")]
-#[doc(inline)]
-pub use rumormill_pool as pool;
-#[cfg(feature = "node")]
-#[doc(inline)]
-pub use rumormill_protocol as protocol;
 #[cfg(feature = "typed")]
 #[doc(no_inline)]
 pub use rumormill_protocol::{Call, Codec, ItemSender, Never, StreamCall};
@@ -315,19 +318,11 @@ pub use rumormill_protocol::{Call, Codec, ItemSender, Never, StreamCall};
 pub use rumormill_protocol::{CallError, Caller, Hedging, Protocol, ServiceClient, Stream};
 pub use rumormill_registry::{Error as RegistryError, Registry};
 #[cfg(feature = "typed")]
-#[doc(inline)]
-pub use rumormill_shards as shards;
-#[cfg(feature = "typed")]
 #[doc(no_inline)]
 pub use rumormill_shards::Shards;
 #[cfg(feature = "node")]
-#[doc(inline)]
-pub use rumormill_state as state;
-#[cfg(feature = "node")]
 #[doc(no_inline)]
 pub use rumormill_state::{Member, MemberChange, Owners, Placement, Readiness, Selector, View};
-#[doc(inline)]
-pub use rumormill_transport_api as transport;
 pub use rumormill_transport_api::{Addr, NodeId};
 
 // Plug-ins such as `examples/own-transport` import these from the root. The docs show them in their module.

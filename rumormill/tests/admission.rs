@@ -22,12 +22,13 @@ use std::{
 
 use rumormill::{
     Admission, Node, NodeBuilder, Preset, Registry, RumorEvent, Secret, Setup, SetupError,
-    endpoint::{Clock, Ticket, seal::Cluster},
+    endpoint::{Clock, Ticket},
     identity::SecretKey,
     testing::{Link, Network},
     tickets::{Invitation, StateDir},
     transport::Context,
 };
+use rumormill_endpoint::seal::Cluster;
 use rumormill_testkit::Wait;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout};

@@ -13,10 +13,11 @@ use rumormill::{
     Addr,
     broker::{
         AckPolicy, Broker, Client, ClientConfig, ClientError, Config, PublishError, SubscribeError,
-        Subscription, SubscriptionEvent, TopicConfig, wire::RefusedWhy,
+        Subscription, SubscriptionEvent, TopicConfig,
     },
     identity::SecretKey,
 };
+use rumormill_broker::wire::RefusedWhy;
 use rumormill_testkit::soon;
 use tempfile::TempDir;
 use tokio::{

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::Command};
 
 #[test]
 fn transports_alone_bring_no_cryptography() {
-    for features in ["tcp", "cli,tcp", "cli,mem,tcp,udp,unix"] {
+    for features in ["tcp", "pool,tcp,unix", "cli,tcp", "cli,mem,tcp,udp,unix"] {
         let found: Vec<_> = packages(features).into_iter().filter(encrypts).collect();
         assert!(found.is_empty(), "{features}: {found:?}");
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rumormill::{
     Admission, Node, NodeBuilder, Owners, Placement, Preset, Protocol, Readiness, Secret, Selector,
     config::Identity,
-    endpoint::{Ticket, seal},
+    endpoint::Ticket,
     gossip::{BroadcastError, Exclusion, TopicError},
     identity::SecretKey,
     node::NotReady,
@@ -15,6 +15,7 @@ use rumormill::{
     state::{Merge, Shared, SharedError, StateError},
     testing::Cluster,
 };
+use rumormill_endpoint::seal;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 

@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use rumormill::{
-    Admission, Node, NodeBuilder, Preset,
-    config::Identity,
-    endpoint::{Ticket, seal::Cluster},
-    identity::SecretKey,
+    Admission, Node, NodeBuilder, Preset, config::Identity, endpoint::Ticket, identity::SecretKey,
     node::StartError,
 };
+use rumormill_endpoint::seal::Cluster;
 use tokio::time::timeout;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use rumormill::{Node, gossip::Incident, testing::Cluster};
+use rumormill::{Node, testing::Cluster};
+use rumormill_gossip::Incident;
 use tokio::time::{Instant, sleep_until};
 
 use crate::seeds::shifted;

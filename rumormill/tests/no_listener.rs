@@ -5,13 +5,14 @@ use std::{io, sync::Arc, time::Duration};
 
 use rumormill::{
     Addr, Registry,
-    endpoint::{Admission, Config, Endpoint, Identify, Liveness},
+    endpoint::{Admission, Config, Endpoint},
     identity::SecretKey,
     transport::{
         AnyConn, AnyListener, AnyReader, AnyTransport, AnyWriter, Caps, Context, Error, Factory,
         Result, Target, Transport,
     },
 };
+use rumormill_endpoint::{Identify, Liveness};
 use rumormill_testkit::{in_namespaces, soon};
 
 #[test]

@@ -6,9 +6,10 @@ use std::{iter::from_fn, time::Duration};
 
 use rumormill::{
     Preset,
-    gossip::{Event, Incident, MemberStatus},
+    gossip::{Event, MemberStatus},
     testing::{Cluster, Transports},
 };
+use rumormill_gossip::Incident;
 use rumormill_testkit::rows;
 use tokio::time::{Instant, sleep_until};
 

@@ -9,7 +9,6 @@ use rumormill_transport_api::{Addr, NodeId};
 use crate::wire::NONCE;
 
 /// A node that tells a client where the brokers of its cluster are, and proves its key for it.
-#[doc(hidden)]
 pub trait Membership: Debug + Send + Sync {
     /// Returns the current brokers.
     fn find(&self) -> BoxFuture<'_, ClusterBrokers>;
@@ -25,7 +24,6 @@ pub trait Membership: Debug + Send + Sync {
 /// The brokers that a node knows.
 // Complete: only the crates of one release use it.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ClusterBrokers {
     /// The id of the node, if it signs for the client.
     pub member: Option<NodeId>,

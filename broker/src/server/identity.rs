@@ -15,7 +15,6 @@ use crate::Access;
 /// The members of the cluster whose node hosts a broker.
 // Complete: only the crates of one release use it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ClusterMembers {
     /// Those that are alive or suspected, with the host.
     pub live: BTreeSet<NodeId>,

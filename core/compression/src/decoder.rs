@@ -7,7 +7,6 @@ use lz4_flex::block::decompress_into;
 /// Why compressed bytes were refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum ExpandError {
     /// They are no block of LZ4, or do not have the length that they state.
     #[error("its compressed bytes are damaged; turn compression off at its sender")]
@@ -26,7 +25,6 @@ pub enum ExpandError {
 ///
 /// # Errors
 /// They state none, or one beyond `max`.
-#[doc(hidden)]
 pub fn expanded_len(compressed: &[u8], max: usize) -> Result<usize, ExpandError> {
     split(compressed, max).map(|(len, _)| len)
 }
@@ -35,7 +33,6 @@ pub fn expanded_len(compressed: &[u8], max: usize) -> Result<usize, ExpandError>
 ///
 /// # Errors
 /// [`ExpandError`]; `into` may have grown.
-#[doc(hidden)]
 pub fn expand(compressed: &[u8], max: usize, into: &mut Vec<u8>) -> Result<(), ExpandError> {
     let (len, block) = split(compressed, max)?;
     // The peer only claims this length, so it is checked before anything is allocated.

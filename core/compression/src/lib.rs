@@ -9,7 +9,6 @@ mod encoder;
 
 mod decoder;
 
-#[doc(hidden)]
 pub use decoder::{ExpandError, expand, expanded_len};
 
 /// Whether a node compresses what it sends in a protocol or a topic.

@@ -14,7 +14,6 @@ use rumormill_transport_api::Delivery;
 use tokio::time::{Duration, Instant};
 
 pub(crate) use self::any::AnyAck;
-#[doc(hidden)]
 pub use self::ranges::RangeAck;
 use crate::frame::{
     ACK_LEN, Class, Lane, Malformed, PAYLOAD_HEAD, encoded_payloads::EncodedPayloads,

@@ -379,7 +379,6 @@ impl EndpointInternals<'_> {
     }
 
     /// Returns a clause that says what to check after dials of these addresses have timed out.
-    #[doc(hidden)] // For the logs of gossip and of joins.
     pub fn timeout_advice<'a>(&self, addrs: impl IntoIterator<Item = &'a Addr>) -> &'static str {
         // Streams over UDP are those of QUIC, whose handshake has only full packets.
         let is_quic = |addr: &Addr| {

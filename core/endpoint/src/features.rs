@@ -15,7 +15,6 @@ use std::fmt;
 /// A new feature needs a constant with the next bit, a place in [`SUPPORTED`](Self::SUPPORTED), and a row in
 /// docs/reference/wire.md. Handshakes and records then carry it. A bit is never used again.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub struct Features(u64);
 
 impl Features {
@@ -31,7 +30,6 @@ impl Features {
     pub const HIGH_QUOTA: Self = Self(1 << 17);
     /// In the list that a client gets, the member has found itself degraded. This is a condition, so it is not
     /// among [`SUPPORTED`](Self::SUPPORTED).
-    #[doc(hidden)]
     pub const IS_DEGRADED: Self = Self(1 << 20);
     /// The node adds ML-KEM-768 to the exchange of a session key.
     pub const POST_QUANTUM: Self = Self(1 << 35);

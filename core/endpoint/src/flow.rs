@@ -12,7 +12,6 @@ use rumormill_primitives::sync::Mutex;
 use rumormill_transport_api::NodeId;
 use tokio::{sync::Notify, time::Instant};
 
-#[doc(hidden)]
 pub use self::receipt::{Receipt, Tracker};
 
 /// Messages to a peer that keep their order, and take turns with those of other flows. It is not on the wire.

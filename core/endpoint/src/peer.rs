@@ -69,7 +69,6 @@ pub(crate) use requests::RequestOutcome;
 /// Whether a member takes part in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Presence {
     /// It is alive, or only suspected.
     Live,

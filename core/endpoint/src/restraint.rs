@@ -7,7 +7,6 @@
 //! helps by repeated runs of `dev/benches/hosts.py --parts many`.
 
 /// The rules that are in force for a node. Gossip and the endpoint read them.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Restraint {

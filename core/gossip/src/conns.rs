@@ -9,7 +9,6 @@ use rumormill_transport_api::NodeId;
 /// Reports on the conns to peers: those of an endpoint, or simulated ones.
 ///
 /// The defaults describe a network that takes each message at once, and knows nothing of it afterwards.
-#[doc(hidden)]
 pub trait Conns: Send + Sync {
     /// The session in which a peer has authenticated itself on a conn that is open.
     ///

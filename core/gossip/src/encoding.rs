@@ -10,7 +10,6 @@ use rumormill_transport_api::Addr;
 /// Why a message, record or address could not be decoded. No part of it was used.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-#[doc(hidden)]
 pub enum Malformed {
     /// A part of it exceeds its limit.
     #[error("a part of it is longer than allowed")]
@@ -65,20 +64,17 @@ pub fn pack(addr: &Addr) -> Option<Bytes> {
 
 /// Encodes an address of the broker that a member hosts, as [`pack`] does. No member dials it to
 /// reach the node.
-#[doc(hidden)]
 pub fn pack_broker(addr: &Addr) -> Option<Bytes> {
     pack_as(addr, OF_BROKER)
 }
 
 /// Encodes the features of a member as an entry among the addresses of its record. It takes one of
 /// their places. A [`Profile`](crate::Profile) without such an entry gets all features of this version.
-#[doc(hidden)]
 pub fn pack_features(features: Features) -> Bytes {
     [&FEATURES[..], &features.to_bytes()].concat().into()
 }
 
 /// Returns the features among the addresses of a record; none if it has no entry for them.
-#[doc(hidden)]
 pub fn unpack_features(addresses: &[Bytes]) -> Features {
     let entry = addresses.iter().find_map(|address| address.strip_prefix(&FEATURES));
     entry.map_or(Features::NONE, Features::from_bytes)
@@ -155,7 +151,6 @@ fn has_scope(socket: &SocketAddr) -> bool {
 /// # Errors
 /// [`Malformed`], also for kinds that this version does not know. The other addresses of the record
 /// may still be good.
-#[doc(hidden)]
 pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
     unpack_as(bytes, 0)
 }
@@ -164,7 +159,6 @@ pub fn unpack(bytes: &[u8]) -> Result<Addr, Malformed> {
 ///
 /// # Errors
 /// [`Malformed`], also for the addresses of the node itself.
-#[doc(hidden)]
 pub fn unpack_broker(bytes: &[u8]) -> Result<Addr, Malformed> {
     unpack_as(bytes, OF_BROKER)
 }

@@ -97,7 +97,6 @@ pub(crate) enum Update {
 }
 
 /// Bytes of a message, at most. One of the tree may have [`MAX_RUMORS_MESSAGE`](crate::MAX_RUMORS_MESSAGE).
-#[doc(hidden)]
 pub const MAX_MESSAGE: usize = 64 << 10;
 /// Bytes of a message that several records share, at most. Sealed, it fits into a datagram.
 pub(crate) const MAX_PAGE: usize = 60 << 10;

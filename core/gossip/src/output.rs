@@ -16,7 +16,6 @@ use crate::{
 /// An input of the state machine.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum Input {
     /// A message has arrived. Its sender is verified, and it is no replay.
     Received {
@@ -41,7 +40,6 @@ pub enum Input {
 /// An output of the state machine, for the caller to carry out.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Output {
     /// Send a message to a node.
     Send {
@@ -78,7 +76,6 @@ pub enum Output {
 /// How a message is sent.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub enum Via {
     /// As a packet, if there is a route for packets. It fits into one.
     Packet,

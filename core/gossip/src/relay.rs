@@ -90,7 +90,6 @@ impl RelayHandle {
 }
 
 /// Decodes a message between a member and a relay, and encodes it again. For fuzz targets.
-#[doc(hidden)]
 pub fn recode_relay_message(whole: &Bytes) -> Option<Bytes> {
     RelayMessage::read(whole).ok().map(|message| message.encode())
 }

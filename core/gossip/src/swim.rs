@@ -58,7 +58,6 @@ use crate::{
 /// [`poll`](Self::poll). Call `wake` at [`deadline`](Self::deadline). The outcome depends only on these
 /// calls, and on what the signer and the [conns](Self::with_conns) answer.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Swim<S: ?Sized> {
     config: Config,
     profile: Profile,
@@ -106,7 +105,6 @@ pub struct Swim<S: ?Sized> {
 /// What a node starts with.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Start {
     /// The name of its cluster. What is signed in one cluster is invalid in another.
     pub cluster: Box<str>,
@@ -289,7 +287,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Like [`poll`](Self::poll), for a caller that [keeps receipts](crate::Conns::keeps_receipts).
-    #[doc(hidden)]
     pub fn poll_with_receipt(&mut self) -> Option<(Output, Option<Receipt>)> {
         self.outbox.outputs.pop_front()
     }

@@ -11,7 +11,6 @@ use std::{
 /// and compares the time with the dates of other nodes' records, which needs a common clock.
 // Complete: it is a duration since a fixed moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[doc(hidden)]
 pub struct Time(pub Duration);
 
 impl Time {

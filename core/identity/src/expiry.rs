@@ -10,7 +10,6 @@ use crate::Timestamp;
 /// The dates of a certificate.
 // Complete: X.509 has these two dates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Validity {
     /// The first second at which it is valid.
     pub start: Timestamp,
@@ -19,7 +18,6 @@ pub struct Validity {
 }
 
 /// The holder of a certificate that has to be renewed.
-#[doc(hidden)]
 pub trait Expiring: Send + Sync {
     /// Returns the dates of the certificate for the next handshake, and warns if its renewal is overdue.
     fn check_expiry(&self) -> Option<Validity>;
@@ -32,12 +30,10 @@ pub trait Expiring: Send + Sync {
 
 /// The certificates that a node or a broker uses. Each counts until its holder is dropped. Clones share them.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ExpiryMonitor(Arc<Holders>);
 
 /// Decides when to warn of a certificate that is overdue: daily, or more often if its lifetime is short.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct ExpiryWarning {
     /// The certificate and the time of the last warning.
     last: Option<(Validity, Timestamp)>,

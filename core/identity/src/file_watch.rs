@@ -11,7 +11,6 @@ use std::{
 /// Files that could not be used are read again at each check, even if they look the same: the cure may
 /// lie elsewhere, such as in the permissions of a folder or in the clock.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct FileWatch {
     files: Vec<PathBuf>,
     versions: Vec<Option<FileVersion>>,
@@ -21,7 +20,6 @@ pub struct FileWatch {
 
 /// The metadata by which a change of a file is noticed: of its content, its owner or its permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct FileVersion {
     len: u64,
     modified: Option<SystemTime>,

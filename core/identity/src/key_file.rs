@@ -21,7 +21,6 @@ use crate::{
 ///
 /// # Errors
 /// As for [`SecretKey::load`](crate::SecretKey::load); the error contains the path of the file.
-#[doc(hidden)]
 pub fn read_secret_text(path: &Path) -> Result<Zeroizing<String>> {
     let file = open(path)?;
     private_file::check_owner(path, &file, Content::OwnSecret)?;

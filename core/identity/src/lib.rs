@@ -54,12 +54,6 @@ pub mod tls;
 pub mod x509;
 
 pub use error::{Error, Result};
-#[doc(hidden)]
-pub use expiry::{Expiring, ExpiryMonitor, ExpiryWarning, Validity};
-#[doc(hidden)]
-pub use file_watch::{FileVersion, FileWatch};
-#[doc(hidden)]
-pub use key_file::read_secret_text;
 pub use pki::PkiFiles;
 #[cfg(feature = "tls")]
 pub use pki::{SYSTEM_AUTHORITIES, read_authorities, read_certificate_key, read_certificates};
@@ -67,3 +61,11 @@ pub use secret_key::SecretKey;
 pub use signature::{PublicKey, Purpose, SIGNATURE_LEN, Side};
 pub use signed_message::{SignedMessage, VerifyError};
 pub use timestamp::{ClockDifference, Timestamp};
+
+// For the other crates of rumormill.
+#[doc(hidden)]
+pub use self::{
+    expiry::{Expiring, ExpiryMonitor, ExpiryWarning, Validity},
+    file_watch::{FileVersion, FileWatch},
+    key_file::read_secret_text,
+};

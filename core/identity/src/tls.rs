@@ -48,37 +48,30 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-#[doc(hidden)]
-pub use algorithms::check_key_algorithm;
-#[doc(hidden)]
-pub use authority_files::AuthorityFiles;
-#[doc(hidden)]
-pub use certificate_files::{CertificateFiles, CertificatePaths};
 pub use dates::check_dates;
-#[doc(hidden)]
-pub use dates::validity;
-#[doc(hidden)]
-pub use dtls_credentials::DtlsCredentials;
-#[doc(hidden)]
-pub use ecdsa_certificate::EcdsaCertificate;
-#[doc(hidden)]
-pub use error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, quic_alert, quic_check_error};
 pub use error::{alert_error, handshake_error};
 pub use live_credentials::LiveCredentials;
-#[doc(hidden)]
-pub use live_dtls_credentials::LiveDtlsCredentials;
-#[doc(hidden)]
-pub use mutual::MutualTls;
 pub use named_server::NamedServer;
-#[doc(hidden)]
-pub use node_endorsement::endorser_of;
-#[doc(hidden)]
-pub use provider::listener_provider;
 pub use provider::provider;
 pub use watch::{CertificateWatch, WatchGuard};
-#[doc(hidden)]
-pub use web_verifier::verifier_of;
 pub use web_verifier::web_verifier;
+
+// For the other crates of rumormill.
+#[doc(hidden)]
+pub use self::{
+    algorithms::check_key_algorithm,
+    authority_files::AuthorityFiles,
+    certificate_files::{CertificateFiles, CertificatePaths},
+    dates::validity,
+    dtls_credentials::DtlsCredentials,
+    ecdsa_certificate::EcdsaCertificate,
+    error::{CERTIFICATE_NEEDED, UNKNOWN_AUTHORITY, quic_alert, quic_check_error},
+    live_dtls_credentials::LiveDtlsCredentials,
+    mutual::MutualTls,
+    node_endorsement::endorser_of,
+    provider::listener_provider,
+    web_verifier::verifier_of,
+};
 
 use self::{
     authority_verifier::{AuthorityVerifier, DialerVerifier},

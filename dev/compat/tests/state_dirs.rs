@@ -15,8 +15,9 @@ use std::{
 
 use rumormill::{
     Admission, Node, NodeBuilder, NodeId, Preset, Readiness, Setup, SetupError,
-    tickets::{IssueRefusal, Ledger, StateDir},
+    tickets::{IssueRefusal, StateDir},
 };
+use rumormill_host::tickets::Ledger;
 use rumormill_transport_mem::Network;
 use tempfile::{TempDir, tempdir};
 use tokio::time::timeout;

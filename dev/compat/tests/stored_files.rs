@@ -16,9 +16,10 @@ use std::{
 use rumormill::{
     broker::{Broker, Config},
     config::{Loaded, Sources},
-    endpoint::{Admission, Revocations, Ticket, Tickets, seal::Cluster},
+    endpoint::{Admission, Revocations, Ticket, Tickets},
     identity::{PublicKey, SecretKey},
 };
+use rumormill_endpoint::seal::Cluster;
 use tempfile::{NamedTempFile, tempdir};
 use tokio::task::spawn_blocking;
 

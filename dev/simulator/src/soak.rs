@@ -11,10 +11,11 @@ use std::{num::NonZeroU64, time::Duration};
 use rumormill::{
     Admission, NodeBuilder,
     config::Identity,
-    endpoint::{Ticket, seal},
+    endpoint::Ticket,
     gossip::MemberStatus,
     testing::{Cluster, Link, Transports},
 };
+use rumormill_endpoint::seal;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{

@@ -29,9 +29,12 @@ fn the_stand_ins_of_examples_have_only_what_rumormill_shows() {
     let root = tree::text("rumormill/src/lib.rs");
     let statements = root.split(";\n").filter(|statement| !statement.contains(HIDDEN));
     let shown: Vec<_> = statements.filter_map(|it| Some(it.split_once("pub use ")?.1)).collect();
-    let is_shown = |item: &str| {
-        let name = item.rsplit([':', '{']).next().unwrap_or_default();
-        shown.iter().any(|it| *it == item || !item.contains(" as ") && words(it).contains(&name))
+    let is_shown = |item: &str| match item.split_once(" as ") {
+        Some((_, module)) => root.contains(&format!("\npub mod {module};")),
+        None => {
+            let name = item.rsplit([':', '{']).next().unwrap_or_default();
+            shown.iter().any(|it| words(it).contains(&name))
+        }
     };
     let mut findings = Vec::new();
     for file in &tree::sources(CRATES) {
@@ -61,25 +64,28 @@ fn no_item_is_deprecated() {
     assert_clean(findings);
 }
 
-/// When rustdoc inlines a crate, it ignores the attribute of a `pub use` in it.
 #[test]
-fn hidden_exports_are_hidden_where_they_are_defined() {
+fn rumormill_re_exports_no_whole_crate() {
     let mut findings = Vec::new();
-    for folder in CRATES {
-        let files = tree::sources(&[folder]);
-        let exports =
-            files.iter().flat_map(|file| file.text.split("#[doc(hidden)]\npub use ").skip(1));
-        let paths = exports.flat_map(|rest| rest.split(';').next().unwrap_or_default().split(','));
-        let names: Vec<_> = paths.filter_map(|path| words(path).pop()).collect();
-        for file in &files {
-            let lines: Vec<_> = file.text.lines().collect();
-            for (index, line) in lines.iter().enumerate() {
-                let name = line.strip_prefix("pub ").and_then(|item| words(item).get(1).copied());
-                let is_exported = name.is_some_and(|name| names.contains(&name));
-                if is_exported && !line.starts_with("pub use ") && !is_hidden(&lines, index) {
-                    findings.push(Finding::new(&file.path, index + 1, line, "add #[doc(hidden)]"));
-                }
+    for file in &tree::sources(&["rumormill"]) {
+        for (line, text) in (1..).zip(file.text.lines()) {
+            let path = text.strip_prefix("pub use rumormill_");
+            if path.is_some_and(|path| !path.contains("::") || path.contains('*')) {
+                findings.push(Finding::new(&file.path, line, text, "list the names in a module"));
             }
+        }
+    }
+    assert_clean(findings);
+}
+
+/// Our transports then use nothing that a plug-in could not.
+#[test]
+fn the_contract_hides_nothing() {
+    let mut findings = Vec::new();
+    for file in &tree::sources(&["transport-api"]) {
+        for (line, text) in (1..).zip(file.text.lines()).filter(|(_, text)| text.contains(HIDDEN)) {
+            let remedy = "make the item public, or move it to support/";
+            findings.push(Finding::new(&file.path, line, text, remedy));
         }
     }
     assert_clean(findings);
@@ -95,13 +101,6 @@ fn example_lines(file: &File) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Whether an item is hidden. `index` is its first line of code, or one of its attributes.
-fn is_hidden(lines: &[&str], index: usize) -> bool {
-    let is_attribute = |line: &&&str| line.starts_with("#[");
-    let above = lines[..index].iter().rev().take_while(is_attribute);
-    above.chain(lines[index..].iter().take_while(is_attribute)).any(|it| it.starts_with(HIDDEN))
-}
-
 fn words(text: &str) -> Vec<&str> {
     let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
     words.filter(|word| !word.is_empty()).collect()
@@ -114,6 +113,7 @@ const CRATES: &[&str] = &[
     "core/endpoint",
     "core/gossip",
     "core/identity",
+    "core/pool",
     "node/config",
     "node/discovery",
     "node/host",
@@ -123,7 +123,7 @@ const CRATES: &[&str] = &[
     "node/state",
     "transport-api",
 ];
-/// Modules for the authors of plug-ins that are hidden, or need a feature that `rumormill` does not have.
+/// Modules for the authors of plug-ins that use the crates of their contracts directly.
 const NOT_RE_EXPORTED: &[&str] =
     &["node/discovery/src/testing.rs", "transport-api/src/parts/option_table.rs"];
 const HIDDEN: &str = "#[doc(hidden)]";

@@ -37,7 +37,6 @@ impl<R: Rule, K> ErasedField<K> for AdaptiveField<R, K> {
 }
 
 /// Whether setting this key to the default that is shown has an effect.
-#[doc(hidden)] // For the program, which prints such a default as a comment.
 pub fn is_adaptive(key: &str) -> bool {
     let mut draft = super::draft::Draft::new(super::Preset::Lan);
     // The defaults of `reach` are shown as they apply.

@@ -1,20 +1,6 @@
 //! The configuration of a broker that is no node, and where each value comes from.
 //!
-//! ```
-//! use rumormill::config::Sources;
-//!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let sources = Sources {
-//!     environment: vec![("RUMORMILL__SERVER__MAX_CONNECTIONS".into(), "50".into())],
-//!     flags: vec!["topics=events,tasks:queue".into()],
-//!     ..Sources::default()
-//! };
-//! let loaded = sources.load_broker(&rumormill::registry()?)?;
-//! assert_eq!(loaded.config.broker.limits.max_conns, 50);
-//! assert_eq!(loaded.config.broker.topics.len(), 2);
-//! # Ok(())
-//! # }
-//! ```
+//! Programs use this as `rumormill::config::broker`, whose docs have an introduction.
 
 use std::{
     collections::BTreeMap,
@@ -341,7 +327,6 @@ impl ConfigKind for Draft {
 
 /// Lets the transports of these addresses carry frames of `max_frame` bytes, unless their
 /// `max_message` is set. None of them may have been built.
-#[doc(hidden)]
 pub fn carry_frames(
     registry: &Registry,
     addrs: &[Addr],

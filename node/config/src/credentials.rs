@@ -21,7 +21,6 @@ use super::{
 
 /// A configuration in force, with the credentials that its files hold now.
 #[derive(Debug)]
-#[doc(hidden)] // For the program, which applies it if a reload is refused.
 #[non_exhaustive]
 pub struct Refreshed<L> {
     /// It differs in no key that needs a restart.

@@ -26,7 +26,6 @@ use crate::ticket_text::{is_ticket_text, ticket_from_text};
 
 /// The contents of the files that a node's configuration names, read and checked.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Files {
     /// The node's key; a fresh one if no file is named.
@@ -330,7 +329,7 @@ fn explain_foreign(
     })
 }
 
-#[doc(hidden)]
+/// Reads the file of a ticket.
 pub fn load_ticket(path: &Path) -> Result<Bytes, String> {
     let in_file =
         || Some(UTF_8.decode(&read_bounded(path, MAX_TOKEN_FILE_BYTES).ok()?).0.into_owned());

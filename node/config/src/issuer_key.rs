@@ -9,22 +9,23 @@ use rumormill_transport_api::NodeId;
 
 /// A key that signs tickets, and its cluster.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct IssuerKey {
     key: SecretKey,
     cluster: Cluster,
 }
 
-#[doc(hidden)]
 impl IssuerKey {
+    /// Creates the issuer of a cluster.
     pub fn new(key: SecretKey, cluster: &str) -> Self {
         Self { key, cluster: Cluster::named(cluster) }
     }
 
+    /// Returns the key that signs.
     pub fn key(&self) -> &SecretKey {
         &self.key
     }
 
+    /// Returns the id by which members know the issuer.
     pub fn id(&self) -> NodeId {
         self.key.node()
     }
@@ -44,11 +45,13 @@ impl IssuerKey {
         is_replaced.then(|| self.sign(&Ticket { not_after: now + lifetime / 2, ..ticket }))
     }
 
+    /// Returns the signed list of revocations with this version.
     pub fn revoke(&self, version: u64, serials: &BTreeSet<u64>) -> Bytes {
         let list = Revocations { issuer: self.id(), version, serials: serials.clone() };
         list.sign(&self.cluster, &self.key)
     }
 
+    /// Returns the signed form of a ticket.
     pub fn sign(&self, ticket: &Ticket) -> Bytes {
         ticket.sign(&self.cluster, &self.key)
     }

@@ -21,7 +21,6 @@ use crate::{IssuerKey, state_files};
 
 /// The keys with which a node can issue tickets.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Issuing {
     /// The key of `admission.issuer_key`.
     pub issuer: Option<IssuerKey>,
@@ -35,7 +34,6 @@ pub struct Issuing {
     is_self_issued: bool,
 }
 
-#[doc(hidden)]
 impl Issuing {
     /// Returns the ticket that the node issues for itself, unless it was given one. A holder of the
     /// secret could claim any name, so its ticket has none.
@@ -45,6 +43,7 @@ impl Issuing {
         Some(key.sign(&IssuerKey::ticket_for(node, name, not_after)))
     }
 
+    /// Returns all keys with which this node issues tickets.
     pub fn keys(&self) -> impl Iterator<Item = &IssuerKey> {
         self.issuer.iter().chain(&self.of_secrets)
     }

@@ -57,7 +57,6 @@ pub(super) trait ConfigKind: Sized + 'static {
 
 /// What a checked configuration of either kind has, besides its settings and the files of its kind.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Checked {
     /// The tokens of the admin API.
     pub tokens: AdminTokens,

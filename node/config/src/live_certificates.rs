@@ -14,11 +14,9 @@ mod unavailable {
 
     /// There are none: this build reads no certificates.
     #[derive(Clone, Debug)]
-    #[doc(hidden)]
     pub struct LiveCertificates(Infallible);
 
     #[derive(Clone, Debug)]
-    #[doc(hidden)]
     pub struct MutualTls(());
 
     impl MutualTls {

@@ -59,7 +59,6 @@ pub(super) fn private_directories(
 }
 
 /// Whether other machines may reach a listener at `addr`.
-#[doc(hidden)]
 pub fn is_in_network(addr: &Addr, transport: &AnyTransport) -> bool {
     !transport.caps().local_only && scope_of(addr, transport) == Some(Scope::Network)
 }

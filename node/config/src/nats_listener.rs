@@ -5,7 +5,6 @@ use rumormill_registry::Registry;
 /// A broker's listener for NATS. A build without a broker knows them, too, since other members may have one.
 // Complete: only our own crates see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum NatsListener {
     /// For clients over TCP.
     Tcp,

@@ -78,7 +78,6 @@ pub enum Format {
 
 /// The tokens that clients of the admin API show over TCP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct AdminTokens {
     /// The token of `admin.token`, which allows all requests.

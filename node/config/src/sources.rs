@@ -223,7 +223,6 @@ fn from_flags(flags: &[String], diagnostics: &mut Diagnostics) -> Vec<Entry> {
 
 /// What a program sets through the builder. Nothing is checked yet.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct ProgramValues {
     /// Keys and their values, in the order in which they were first set.
     keys: Vec<(String, RawValue)>,

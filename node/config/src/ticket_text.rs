@@ -30,7 +30,6 @@ pub fn is_ticket_text(text: &str) -> bool {
 }
 
 /// Returns a text with `(hidden)` in place of each secret and invitation, even one that is cut short.
-#[doc(hidden)] // For the program, which prints what it was given in its errors.
 pub fn hide_secrets(text: &str) -> Cow<'_, str> {
     let mut shown = String::new();
     let mut rest = text;

@@ -17,7 +17,6 @@ use rumormill_primitives::sync::Mutex;
 use tokio::time::Instant;
 
 use self::client::{Client, Response, Server, read_account_file};
-#[doc(hidden)]
 pub use self::page::Page;
 
 /// The factory of the source `kubernetes`.

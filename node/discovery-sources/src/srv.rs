@@ -22,7 +22,6 @@ use rumormill_primitives::{BareIpv6, sync::Mutex};
 use simple_dns::{Name, TYPE};
 use tokio::{task::JoinSet, time::timeout};
 
-#[doc(hidden)]
 pub use self::reply::Reply;
 use self::{config::Config, resolver::Resolver};
 

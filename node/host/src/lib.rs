@@ -32,7 +32,6 @@ pub use rumormill_endpoint::{Inbox, Message, Secret};
 pub use rumormill_gossip::{Rumor, RumorEvent, Topic, TopicEvent};
 #[doc(inline)]
 pub use rumormill_node::{Admission, Client, FollowError, Setup, SetupError, tickets};
-#[doc(hidden)]
 pub use rumormill_node::{has_ipv4_uplink, has_only_ipv6, has_only_ipv6_uplinks};
 
 // Unit tests need the transports that it links.

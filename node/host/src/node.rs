@@ -57,7 +57,6 @@ use self::builder::NodeBuilder;
 
 #[cfg(feature = "admin")]
 pub(crate) use self::service_health::VACANCY_TIMEOUT;
-#[doc(hidden)]
 pub use crate::metrics::count_dropped_lines;
 pub use crate::metrics::{LastReload, Metrics};
 #[cfg(not(feature = "admin"))]
@@ -71,7 +70,6 @@ pub use rumormill_node::{
     SourceStatus,
 };
 #[cfg(feature = "json")]
-#[doc(hidden)]
 pub use status_events::{StatusEvents, Tags};
 
 /// A member of a cluster.

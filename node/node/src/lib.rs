@@ -22,16 +22,13 @@ pub mod member_lookup;
 pub mod route_findings;
 pub mod tickets;
 
-#[doc(hidden)]
 pub use addresses::advertise::{has_ipv4_uplink, has_only_ipv6, has_only_ipv6_uplinks};
 pub use admission::{
     Admission, AdmissionRecords, Admitter, CancelError, Context as AdmissionContext, InviteError,
     KnownTicket, OpenInvitation, Removal, RemoveError, RemovedNode, Setup, SetupError,
 };
-#[doc(hidden)]
 pub use client::recode_client_frame;
 pub use client::{Client, FollowError, Followers};
-#[doc(hidden)]
 pub use join::recode_search_message;
 pub use join::{JoinAttempt, JoinStatus, SourceStatus};
 pub use node_core::{

@@ -19,7 +19,6 @@ use bytes::Bytes;
 
 pub use invitation::Invitation;
 pub(crate) use issued::Issued;
-#[doc(hidden)]
 pub use issued::is_like_id;
 pub(crate) use key_origin::KeyOrigin;
 pub(crate) use ledger::Entry;
@@ -27,7 +26,6 @@ pub use ledger::Ledger;
 pub use request::IssueRefusal;
 pub(crate) use request::{Redeem, TicketRequest};
 pub(crate) use rumormill_config::IssuerKey;
-#[doc(hidden)]
 pub use rumormill_config::ticket_text::hide_secrets;
 pub(crate) use rumormill_config::ticket_text::{has_secret, is_ticket_text};
 #[doc(inline)]
@@ -41,7 +39,6 @@ pub(crate) use state_lock::StateLock;
 ///
 /// # Panics
 /// If one returns what is encoded to other bytes.
-#[doc(hidden)]
 pub fn check_decoders(input: &[u8]) {
     if let Some(request) = TicketRequest::decode(&Bytes::copy_from_slice(input)) {
         assert_eq!(request.encode(), input);

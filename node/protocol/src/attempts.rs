@@ -21,7 +21,6 @@ use crate::{
 
 /// A call that may be sent to several nodes in turn. It has one deadline and one set of metadata, and the metrics
 /// count it once.
-#[doc(hidden)]
 pub struct Attempts {
     call: EncodedCall<Bytes, Bytes>,
     /// Where the body begins in the request.
@@ -61,18 +60,22 @@ impl ProtocolsInternals<'_> {
 }
 
 impl Attempts {
+    /// Returns the name of the protocol.
     pub fn name(&self) -> &str {
         &self.call.name
     }
 
+    /// Sets the time for all attempts together.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.call.limit.timeout = Some(timeout);
     }
 
+    /// Adds metadata to each attempt.
     pub fn add_metadata(&mut self, key: &str, value: &str) {
         self.call.add_metadata(key, value);
     }
 
+    /// Passes the deadline and the metadata of a caller on.
     pub fn inherit(&mut self, caller: Caller) {
         self.call.inherit(caller);
     }

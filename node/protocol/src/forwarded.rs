@@ -17,7 +17,6 @@ use crate::{
 
 /// The outcome of a forwarded call.
 #[derive(Debug)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub enum Forwarded {
     /// The handler has run, and has no reply for this reason.

@@ -129,7 +129,6 @@ impl fmt::Debug for Handled {
 }
 
 /// Returns an interceptor that runs `inner` inside of `outer`.
-#[doc(hidden)]
 pub fn nest(outer: Arc<dyn Interceptor>, inner: impl Interceptor) -> Arc<dyn Interceptor> {
     Arc::new(Nested { outer, inner: Arc::new(inner) })
 }

@@ -1,25 +1,6 @@
 //! Named protocols between nodes: calls with handlers, streams and queries.
 //!
-//! A node serves any number of [`Protocol`]s. Each has a name, a handler, and its own bounded
-//! queue, so a backlog in one protocol does not stall the others. A handler that blocks its thread
-//! can still delay them. Use [`Protocols`] to add and remove protocols, and to call those of other
-//! nodes or of this node. A `rumormill::Node` has the same methods.
-//!
-//! ```
-//! # mod rumormill { pub use {rumormill_protocol::Protocol, rumormill_protocol as protocol}; }
-//! use bytes::Bytes;
-//! use rumormill::{Protocol, protocol::Protocols};
-//! # use rumormill_transport_api::NodeId;
-//!
-//! # async fn example(protocols: Protocols, member: NodeId) -> Result<(), Box<dyn std::error::Error>> {
-//! protocols.serve(Protocol::bytes("echo/1", (), async |(), _caller, bytes: Bytes| Ok(bytes)))?;
-//! assert_eq!(protocols.call_bytes(member, "echo/1", "hello").await?, "hello");
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! A call runs at most once, and [`Error::may_have_run`] says whether it is safe to repeat it. A
-//! [`Stream`] delivers all bytes in order, or ends with an error.
+//! Programs use this as `rumormill::protocol`, whose docs have an introduction.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod protocol;
@@ -61,14 +42,11 @@ mod unavailable;
 mod wire;
 
 #[cfg(feature = "typed")]
-#[doc(hidden)]
 pub use attempts::Attempts;
 pub use call::PendingCall;
 pub use caller::Caller;
 pub use error::{CallError, Error, ErrorKind, ServeError};
-#[doc(hidden)]
 pub use forwarded::Forwarded;
-#[doc(hidden)]
 pub use interceptor::nest;
 pub use interceptor::{Denial, Handled, Handling, Incoming, Interceptor};
 #[cfg(feature = "typed")]
@@ -77,7 +55,6 @@ pub use metadata::{MAX_METADATA, Metadata, MetadataError, Propagator};
 pub use open::PendingOpen;
 pub use protocol::Protocol;
 pub use protocols::Protocols;
-#[doc(hidden)]
 pub use protocols::internals::ProtocolsInternals;
 pub use query::{Query, QuorumError};
 #[cfg(feature = "typed")]
@@ -85,19 +62,15 @@ pub use rumormill_codec::{Codec, CodecError, LimitedCodec};
 pub use rumormill_compression::Compression;
 #[cfg(feature = "tower")]
 pub use service_client::ServiceDiscover;
-#[doc(hidden)]
 pub use service_client::{Candidate, CandidateSender};
 pub use service_client::{Hedging, ServiceClient};
 pub use stats::{CallStats, ProtocolStats, Stats};
 pub use stream::{Stream, incoming::IncomingStream};
-#[doc(hidden)]
 pub use tasks::UnfinishedWork;
 #[cfg(feature = "tower")]
 pub use tower::{CallRequest, Client};
 #[cfg(feature = "typed")]
 pub use typed::{Call, Never};
 pub use wire::MAX_NAME;
-#[doc(hidden)]
 pub use wire::{REVOCATIONS_PROTOCOL, TICKETS_PROTOCOL};
-#[doc(hidden)]
 pub use wire::{recode, recode_item};

@@ -40,7 +40,6 @@ pub(crate) struct Tasks {
 
 /// What a protocol would lose if its node closed now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct UnfinishedWork {
     /// The queued calls that a drain has refused, since it has no time left for them.

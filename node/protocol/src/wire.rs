@@ -115,10 +115,8 @@ pub(crate) const LEAVING: &[u8] = b"it is leaving";
 /// wait for handlers.
 pub(crate) const LINK_FULL: &[u8] = b"link full";
 /// The protocol by which nodes ask an issuer for tickets. It is the only one that an invited peer can call.
-#[doc(hidden)]
 pub const TICKETS_PROTOCOL: &str = "rumormill/tickets/1";
 /// The protocol by which members exchange revocations.
-#[doc(hidden)]
 pub const REVOCATIONS_PROTOCOL: &str = "rumormill/revocations/1";
 
 impl Request {
@@ -304,14 +302,12 @@ impl Data {
 }
 
 /// Decodes `bytes` as the frame of an item, and encodes it again.
-#[doc(hidden)]
 pub fn recode_item(bytes: &[u8]) -> Option<Vec<u8>> {
     let (status, body) = item::take(&mut bytes.into()).ok()??;
     Some(item::seal([&item::head(status), &body[..]].concat()))
 }
 
 /// Decodes `bytes` as a request, a reply and a message, and encodes each that is valid again.
-#[doc(hidden)]
 pub fn recode(bytes: &Bytes) -> [Option<Bytes>; 3] {
     let request = Request::decode(bytes.clone()).map(|request| {
         let mut encoded = Request::head(request.kind, &request.name, request.body.len());

@@ -35,7 +35,6 @@ use crate::{
 };
 
 /// What a node does for its shards.
-#[doc(hidden)]
 pub trait Hosted: Send + Sync {
     /// The hook of the leave, which is cut off at `deadline`.
     fn leave(self: Arc<Self>, deadline: Instant) -> Boxed<Result<(), String>>;
@@ -47,6 +46,7 @@ pub trait Hosted: Send + Sync {
     fn cancelled_work(&self) -> usize;
     /// Notes that members had declared this node failed.
     fn on_dropped(&self);
+    /// Returns the current counters.
     fn stats(&self) -> Stats;
     /// Whether no partition will move, or be made, until the members change.
     fn is_settled(&self) -> bool;

@@ -36,9 +36,9 @@ pub struct Stop(oneshot::Receiver<()>);
 
 /// What a member knows of a singleton.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct SingletonStats {
+    /// Whether its task runs on this node.
     pub is_running: bool,
     /// The member to which the placement assigns it.
     pub owner: Option<NodeId>,

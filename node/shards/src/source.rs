@@ -12,7 +12,6 @@ use crate::{
 };
 
 /// The argument in which `node.shards` and `node.stored_shards` differ.
-#[doc(hidden)]
 pub struct Source<T> {
     pub(crate) load: Box<LoadFn<T>>,
     pub(crate) store: Option<Arc<dyn ErasedStore<T>>>,
@@ -34,6 +33,7 @@ type LoadFn<T> = dyn Fn(String) -> Boxed<Outcome<(T, Option<i64>)>> + Send + Syn
 type Outcome<T> = Result<T, BoxError>;
 
 impl<T: Value> Source<T> {
+    /// Creates a source whose values are never saved.
     pub fn in_memory(load: impl Load<T>) -> Self {
         let load = move |key| {
             let load = load.clone();
@@ -42,6 +42,7 @@ impl<T: Value> Source<T> {
         Self { load: Box::new(load), store: None }
     }
 
+    /// Creates a source that loads from a store, and saves to it.
     pub fn stored(store: impl Store<T>) -> Self {
         let store = Arc::new(store);
         let reader = store.clone();

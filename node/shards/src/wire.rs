@@ -306,7 +306,6 @@ pub(crate) fn decode_wake(mut rest: &[u8]) -> Option<DueKey> {
 }
 
 /// Returns the encoding of each message that the input can be decoded as. Each is a prefix of the input.
-#[doc(hidden)] // For the fuzzer.
 pub fn recode(input: &[u8]) -> Vec<Vec<u8>> {
     let offer = |version: Version| {
         let (head, offered) = version.decode_offer(input)?;

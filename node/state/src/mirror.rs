@@ -24,7 +24,6 @@ use crate::{
 
 /// Holds the view of a client, for its watches, owners and services. Cheap to clone.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Mirror(Arc<Inner>);
 
 struct Inner {

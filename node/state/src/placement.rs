@@ -323,7 +323,6 @@ const MAX_PARTITIONS: u32 = 1 << 20;
 const MAX_REPLICAS: usize = 32;
 const MAX_WEIGHT: u64 = 100;
 /// How long the owners of keys lag behind the members by default. A node that leaves serves on for that long.
-#[doc(hidden)]
 pub const DEFAULT_SETTLE: Duration = Duration::from_secs(1);
 const MAX_SETTLE: Duration = Duration::from_secs(3600);
 

@@ -245,7 +245,6 @@ impl Message {
 
 /// Decodes the input as a message and as a state, and encodes each again. It also applies the changes in
 /// the message. For the fuzzer.
-#[doc(hidden)]
 pub fn recode(input: &Bytes) -> [Option<Bytes>; 2] {
     let message = Message::decode(input.clone());
     if let Some(Message::LargePush { changes, .. } | Message::Pulled { changes, .. }) = &message {

@@ -5,11 +5,12 @@ use std::{fs, path::Path};
 use futures_util::future::join_all;
 use rumormill::{
     Node, NodeBuilder, NodeId, SetupError,
-    endpoint::{Ticket, seal::Cluster},
+    endpoint::Ticket,
     identity::SecretKey,
     node::{CancelError, InviteError},
     tickets::IssueRefusal,
 };
+use rumormill_endpoint::seal::Cluster;
 
 use super::{HOUR, Machines, WAIT, converged, invitations::refusal, pause};
 

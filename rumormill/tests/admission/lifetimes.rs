@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use rumormill::{
-    Node, NodeBuilder,
-    endpoint::{Ticket, seal::Cluster},
-};
+use rumormill::{Node, NodeBuilder, endpoint::Ticket};
+use rumormill_endpoint::seal::Cluster;
 
 use super::{Machines, WAIT, converged, pause};
 

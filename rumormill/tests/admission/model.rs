@@ -21,10 +21,11 @@ use std::{
 
 use rumormill::{
     Node, NodeId,
-    endpoint::{Denied, Ticket, seal::Cluster},
+    endpoint::{Denied, Ticket},
     identity::SecretKey,
     tickets::Invitation,
 };
+use rumormill_endpoint::seal::Cluster;
 use rumormill_testkit::quick_or_full;
 use tokio::time::{Instant, sleep_until, timeout};
 

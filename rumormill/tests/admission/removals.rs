@@ -5,10 +5,11 @@ use std::{fs, sync::atomic::Ordering::Relaxed};
 use rumormill::{
     Admission, Node, NodeId, Preset, Secret,
     config::Identity,
-    endpoint::{Denied, Ticket, seal::Cluster},
+    endpoint::{Denied, Ticket},
     identity::SecretKey,
     node::RemoveError,
 };
+use rumormill_endpoint::seal::Cluster;
 
 use super::{Machines, WAIT, converged, pause};
 

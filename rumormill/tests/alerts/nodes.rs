@@ -6,11 +6,12 @@ use rumormill::{
     Admission, Node, NodeBuilder, Preset, Secret,
     config::Identity,
     discovery::{Candidate, Error, Source},
-    endpoint::{Dropped, Rejected, Ticket, seal},
+    endpoint::{Dropped, Rejected, Ticket},
     gossip::MemberStatus,
     identity::SecretKey,
     testing::{Cluster, Link, Transports},
 };
+use rumormill_endpoint::seal;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},

@@ -5,7 +5,8 @@ use std::{fs, time::Duration};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType,
 };
-use rumormill::identity::{Timestamp, read_certificates};
+use rumormill::identity::Timestamp;
+use rumormill_identity::read_certificates;
 use rumormill_testkit::{Authority, Warnings, until};
 
 use super::{Files, builder, join_and_call, listening, paths};

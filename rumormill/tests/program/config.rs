@@ -8,9 +8,10 @@ use std::{
 
 use rumormill::{
     config::{Error, Loaded, Sources},
-    endpoint::{Revocations, Ticket, seal::Cluster},
+    endpoint::{Revocations, Ticket},
     identity::SecretKey,
 };
+use rumormill_endpoint::seal::Cluster;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

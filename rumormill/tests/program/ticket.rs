@@ -3,9 +3,10 @@
 use std::fs;
 
 use rumormill::{
-    endpoint::{MAX_REVOKED, Revocations, Ticket, seal::Cluster},
+    endpoint::{MAX_REVOKED, Revocations, Ticket},
     identity::{PublicKey, SecretKey},
 };
+use rumormill_endpoint::seal::Cluster;
 use serde_json::{Value, json};
 
 use crate::program::{

@@ -11,7 +11,6 @@ use crate::frame::{Lane, Malformed};
 
 /// Frames of one lane that have arrived over a conn. It says nothing of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct RangeAck {
     pub(super) lane: Lane,
     /// The range with the highest counter.

@@ -17,7 +17,6 @@ use crate::{
 /// The result of [`Endpoint::check_peer_with`].
 // Complete: a peer answers, refuses, or does neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Liveness {
     /// The peer has answered on a conn of this kind.
     Answers(Delivery),
@@ -30,7 +29,6 @@ pub enum Liveness {
 /// What a refusal says about the process of a peer, the weakest first.
 // Complete: gossip has a rule for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Evidence {
     /// Nothing: the address may never have led to the peer, or none of its streams has ended.
     None,
@@ -43,7 +41,6 @@ pub enum Evidence {
 /// When a check shakes hands with what accepts its dial. Another node there then counts as a refusal.
 // Complete: gossip has a case for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Identify {
     /// Never, since the address may lead to several nodes.
     Never,

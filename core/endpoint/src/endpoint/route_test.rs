@@ -29,7 +29,6 @@ use crate::{
 /// How far the test of a route has come.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct RouteReport {
     /// Whether something has answered at the address.
     pub connects: bool,

@@ -6,12 +6,10 @@ use tokio::sync::SetOnce;
 
 /// Travels with a message from its queue to its frame. Dropping it reports that the message was given up, so
 /// only an ack can look like a success.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Receipt(Arc<SetOnce<Outcome>>);
 
 /// The part of a [`Receipt`] that the sender keeps.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Tracker(Arc<SetOnce<Outcome>>);
 

@@ -13,7 +13,6 @@ use crate::{
 /// The conns and queues of a peer. An unknown peer has none.
 ///
 /// Each method reads the present state. A copy of all of it would take several locks for each forward.
-#[doc(hidden)]
 pub struct PeerReport(pub(crate) Option<Arc<Peer>>);
 
 impl PeerReport {

@@ -46,7 +46,6 @@ pub struct PeerStatus {
 /// An answer to a dial that brings no conn. Unlike silence, it shows that a host or a firewall has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Rejection {
     /// The peer does not admit this node.
     Denied(Denied),

@@ -4,7 +4,6 @@ use crate::config::Dissemination;
 
 /// The three values of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct QuotaValues {
     pub per_second: usize,

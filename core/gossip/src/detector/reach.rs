@@ -9,7 +9,6 @@ use rumormill_transport_api::NodeId;
 
 /// The result of a sweep to which most members have not replied. By default, all members are reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Reach {
     /// The members that were pinged and have not replied since, including those that have failed.
     silent: BTreeSet<NodeId>,

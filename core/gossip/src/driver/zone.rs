@@ -6,7 +6,6 @@ use crate::driver::{internals::GossipInternals, topic_hub::TopicHub};
 
 /// Sets the zone that the node announces in its record. It does not keep the node running.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ZoneSetter(Arc<TopicHub>);
 
 impl GossipInternals<'_> {

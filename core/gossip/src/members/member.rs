@@ -17,7 +17,6 @@ use crate::{
 
 /// A member as this node sees it.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Member {
     pub(crate) record: Record,
     pub(crate) standing: MemberStatus,

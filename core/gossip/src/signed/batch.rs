@@ -72,7 +72,6 @@ pub(crate) struct RawBatch<'a> {
 
 /// A message in a batch. The topic of a rumor is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Entry {
     pub(crate) topic: Bytes,
     pub(crate) payload: Bytes,

@@ -20,7 +20,6 @@ use crate::{
 
 /// What a member has published about itself, with its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Record {
     /// The member.
     pub node: NodeId,
@@ -74,7 +73,6 @@ pub struct Version {
 /// Whether a member is alive or leaves.
 // Complete: a record says that its member is alive or leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub enum RecordState {
     /// It is alive.
     Alive,
@@ -122,7 +120,6 @@ pub const MAX_METADATA: usize = 512;
 /// Bytes of the ticket in a record, at most. A ticket with a name of 64 bytes has 210.
 pub const MAX_TICKET: usize = 224;
 /// Bytes of a record, at most. Every packet has room for one.
-#[doc(hidden)]
 pub const MAX_RECORD: usize = FIXED + MAX_NAME + MAX_ADDRESSES_BYTES + MAX_TICKET;
 
 const FORMAT: u8 = 1;

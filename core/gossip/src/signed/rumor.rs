@@ -88,7 +88,6 @@ pub(super) const HEAD: usize = 1 + 8 + 8 + 8 + 4;
 pub(super) const FORMAT: u8 = 1;
 
 /// Bytes of a message with rumors, at most; any single rumor fits.
-#[doc(hidden)]
 pub const MAX_RUMORS_MESSAGE: usize = 2 + RUMOR_OVERHEAD + MAX_RUMOR;
 
 impl Rumor {

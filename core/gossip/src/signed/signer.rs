@@ -12,7 +12,6 @@ use crate::time::Time;
 ///
 /// It is a trait so that simulations can run many nodes without the cost of elliptic curves. All
 /// implementations make signatures of the same length.
-#[doc(hidden)]
 pub trait Signer {
     /// The node that it signs for.
     fn node(&self) -> NodeId;
@@ -53,7 +52,6 @@ pub trait Signer {
 /// Whether a node may be a member.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub enum Grant {
     /// It may be a member.
     Member,
@@ -109,7 +107,6 @@ impl<S: Signer + ?Sized> Signer for Box<S> {
 /// the node id.
 // Complete: only our own crates use it, and they match or build all of it.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct TestSigner(pub NodeId);
 
 impl Signer for TestSigner {

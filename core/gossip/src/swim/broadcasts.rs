@@ -33,7 +33,6 @@ impl<S: Signer + ?Sized> Swim<S> {
     }
 
     /// Notes how `late` a timer has fired, and for how long this node has had a `backlog` of messages.
-    #[doc(hidden)]
     pub fn on_own_wait(&mut self, late: Duration, backlog: Duration) {
         self.broadcaster.on_own_wait(late, backlog);
     }

@@ -68,7 +68,6 @@ impl Degradation {
 
 impl<S: Signer + ?Sized> Swim<S> {
     /// Sets whether this node finds out that it is degraded. At first it does not.
-    #[doc(hidden)]
     pub fn set_degradation(&mut self, is_enabled: bool, now: Time) {
         self.degradation.is_enabled = is_enabled;
         if !is_enabled {

@@ -23,7 +23,6 @@ use crate::{
 /// Something that has happened to this node, and that other members see only as a suspicion or a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub enum Incident {
     /// Members had declared it failed while it was running.
     #[non_exhaustive]
@@ -44,7 +43,6 @@ pub enum Incident {
 /// The stalls and drops of a node since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct Incidents {
     /// How often members have dropped it.
     pub drops: u64,
@@ -105,7 +103,6 @@ impl fmt::Display for Incident {
 
 impl Incidents {
     /// The last incident of each kind that has happened since `earlier`, with its time. A stall comes first.
-    #[doc(hidden)]
     pub fn since(self, earlier: Self) -> impl Iterator<Item = (Time, Incident)> {
         let stall = self.last_stall.filter(|_| self.stalls > earlier.stalls);
         let stall = stall.map(|(at, length)| (at, Incident::Stalled { length }));

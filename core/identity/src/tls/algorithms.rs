@@ -10,7 +10,6 @@ use rustls::{CertificateError, OtherError, pki_types::alg_id};
 ///
 /// # Errors
 /// [`Error::Option`] for `key`.
-#[doc(hidden)]
 pub fn check_key_algorithm(key: &[u8]) -> Result<()> {
     if names_p521(key) {
         return Err(Error::option(

@@ -15,7 +15,6 @@ use crate::{SYSTEM_AUTHORITIES, read_authorities};
 
 /// The files that the dials of a transport have named. They are reloaded until this is dropped.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct AuthorityFiles(Mutex<VecDeque<(PathBuf, Arc<File>)>>);
 
 /// It holds `None` until the file has been usable.

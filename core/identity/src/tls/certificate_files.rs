@@ -28,7 +28,6 @@ use crate::{
 /// What was built from the files of a certificate, its key and its authorities when they were last usable.
 ///
 /// Dropping it ends its thread, without waiting for a read that hangs.
-#[doc(hidden)]
 pub struct CertificateFiles<T> {
     shared: Arc<Shared<T>>,
     /// Wakes the thread. `None` if there is no thread.
@@ -38,7 +37,6 @@ pub struct CertificateFiles<T> {
 /// Files that are used together.
 // Complete: TLS reads no other files.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct CertificatePaths {
     /// The files of a certificate and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,

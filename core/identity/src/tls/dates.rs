@@ -18,7 +18,6 @@ pub fn check_dates(credentials: &Credentials, now: Timestamp) -> Result<()> {
 }
 
 /// Returns the dates of the certificate of a chain that ends first.
-#[doc(hidden)]
 pub fn validity(chain: &[Vec<u8>]) -> Option<Validity> {
     chain.iter().filter_map(|der| dates_of(der)).min_by_key(|dates| dates.end)
 }

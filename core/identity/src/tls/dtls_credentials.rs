@@ -34,7 +34,6 @@ use crate::{
 /// DTLS takes ECDSA keys only. With [`Credentials`] without authorities, the node makes a key, and vouches
 /// for it with its own. With authorities, the certificate must be one for such a key. Only that one
 /// certificate is shown, so a listed authority must have issued it.
-#[doc(hidden)]
 pub struct DtlsCredentials {
     certificate: Vec<u8>,
     key: Zeroizing<Vec<u8>>,

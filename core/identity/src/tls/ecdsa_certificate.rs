@@ -15,7 +15,6 @@ use crate::{
 };
 
 /// A self-signed certificate with a new key.
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct EcdsaCertificate {
     /// The certificate, DER (RFC 5280).

@@ -91,13 +91,11 @@ pub fn alert_error(alert: AlertDescription) -> Error {
 }
 
 /// Returns the TLS alert in a QUIC error code (RFC 9001, section 4.8).
-#[doc(hidden)]
 pub fn quic_alert(code: impl Into<u64>) -> Option<AlertDescription> {
     u8::try_from(code.into().checked_sub(0x100)?).ok().map(AlertDescription::from)
 }
 
 /// Converts the alert and the reason with which this side has aborted a QUIC handshake with the peer at `addr`.
-#[doc(hidden)]
 pub fn quic_check_error(addr: &Addr, alert: AlertDescription, reason: &str) -> Error {
     use AlertDescription as Alert;
     let unproven = |problem: &str| Error::Unproven { addr: addr.clone(), problem: problem.into() };
@@ -138,12 +136,10 @@ fn long_excerpt(reason: &str) -> String {
 
 /// The problem of [`Error::Refused`] if the listener has a certificate of an authority, and expects
 /// one from the dialer, which has only the key of a node.
-#[doc(hidden)]
 pub const CERTIFICATE_NEEDED: &str =
     "it asks for a certificate of an authority, and this side has none";
 /// The problem of [`Error::Unproven`] if none of the authorities that the dialer trusts has signed the
 /// certificate of the listener.
-#[doc(hidden)]
 pub const UNKNOWN_AUTHORITY: &str = "no authority that this side trusts has signed its certificate";
 
 const MAX_REASON_CHARS: usize = 200;

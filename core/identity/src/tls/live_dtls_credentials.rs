@@ -9,7 +9,6 @@ use super::{CertificateWatch, DtlsCredentials, LiveCredentials};
 
 /// The latest credentials of a transport that DTLS could use. It takes fewer kinds of keys than TLS.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct LiveDtlsCredentials {
     live: Option<LiveCredentials>,
     state: Mutex<State>,

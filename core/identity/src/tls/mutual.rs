@@ -28,7 +28,6 @@ use crate::{PkiFiles, Timestamp, x509};
 
 /// In the extensions of a transport, this takes the place of the node's key in TLS.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct MutualTls {
     live: LiveCredentials,
     log: RefusalLog,

@@ -18,7 +18,6 @@ pub(super) fn create(key: &SecretKey, key_info: &[u8]) -> String {
 
 /// Returns the node that vouches for the key of a certificate, if there is one. Whether the peer has the
 /// secret key is for the handshake to prove.
-#[doc(hidden)]
 pub fn endorser_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     // The place of the URI does not matter, since the signature covers the key that the handshake uses.
     let at = certificate.windows(PREFIX.len()).position(|text| text == PREFIX.as_bytes())?;

@@ -31,7 +31,6 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 /// The [`provider()`] without the key exchange P-384, for listeners that nodes dial. For a client without
 /// the hybrid, a server of rustls chooses that one if it can, even at the cost of a round trip.
-#[doc(hidden)]
 pub fn listener_provider() -> Arc<CryptoProvider> {
     let mut provider = provider();
     Arc::make_mut(&mut provider).kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);

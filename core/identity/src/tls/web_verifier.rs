@@ -31,7 +31,6 @@ pub fn web_verifier(ca: &Path) -> api::Result<Arc<dyn ServerCertVerifier>> {
 ///
 /// # Errors
 /// As for [`web_verifier`].
-#[doc(hidden)]
 pub fn verifier_of(authorities: &[Vec<u8>]) -> api::Result<Arc<dyn ServerCertVerifier>> {
     Ok(Arc::new(server_verifier(authorities)?))
 }

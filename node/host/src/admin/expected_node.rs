@@ -19,7 +19,6 @@ use crate::{
 
 /// The node of a configuration's file.
 #[derive(Debug)]
-#[doc(hidden)] // For the program's option --settings.
 pub struct ExpectedNode {
     pub(super) file: PathBuf,
     /// What the file says, if it is valid.

@@ -95,7 +95,6 @@ pub struct RouteFinding {
 
 impl RouteTest {
     /// Whether so many datagrams were lost that the route has a fault.
-    #[doc(hidden)]
     pub fn is_lossy(&self) -> bool {
         self.loss.is_some_and(|loss| loss >= MIN_LOSS)
     }
@@ -103,6 +102,5 @@ impl RouteTest {
 
 impl RouteFindings {
     /// The members that one request can have tested.
-    #[doc(hidden)]
     pub const MAX_TESTED: usize = MAX_TESTED;
 }

@@ -21,7 +21,6 @@ pub(crate) fn process_page() -> String {
 }
 
 /// Adds the lines that the program has dropped from each of its streams to the metrics.
-#[doc(hidden)]
 pub fn count_dropped_lines(streams: [(&'static str, &'static AtomicU64); 2]) {
     DROPPED_LINES.set(streams).unwrap_or_default();
 }

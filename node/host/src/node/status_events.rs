@@ -21,7 +21,6 @@ use crate::json::{self, EventKind, StateEvent};
 
 /// Follows what arrives anyway, so it causes no traffic for states. It does not keep its node running.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct StatusEvents {
     state: ClusterState,
     changes: MemberChanges,
@@ -40,7 +39,6 @@ pub struct StatusEvents {
 }
 
 /// The tags of a member.
-#[doc(hidden)]
 pub type Tags = Arc<BTreeMap<String, String>>;
 
 impl StatusEvents {

@@ -122,19 +122,16 @@ fn in_turns(addresses: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
 }
 
 /// Whether this machine has usable addresses in IPv6, and none in IPv4.
-#[doc(hidden)] // For the program, whose `--listen :PORT` means IPv4 on other machines.
 pub fn has_only_ipv6() -> bool {
     are_ipv6(&usable(&super::interfaces::read().unwrap_or_default()))
 }
 
 /// Whether other machines reach this one only over IPv6. Its containers may use IPv4.
-#[doc(hidden)] // For the program, as above.
 pub fn has_only_ipv6_uplinks() -> bool {
     are_ipv6(&external(&super::interfaces::read().unwrap_or_default()))
 }
 
 /// Whether other machines may reach this one over IPv4.
-#[doc(hidden)] // For the program, as above.
 pub fn has_ipv4_uplink() -> bool {
     external(&super::interfaces::read().unwrap_or_default()).iter().any(IpAddr::is_ipv4)
 }

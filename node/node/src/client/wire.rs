@@ -137,7 +137,6 @@ impl Entry {
 }
 
 /// Decodes the input as a frame, and encodes that again. For the fuzzer.
-#[doc(hidden)]
 pub fn recode_client_frame(input: Bytes) -> Option<Bytes> {
     Frame::decode(input).as_ref().map(Frame::encode)
 }

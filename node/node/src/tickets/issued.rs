@@ -73,7 +73,6 @@ impl FromIterator<Entry> for Issued {
 }
 
 /// Whether commands could take a name for an id, or for the start of one. `node1` and `node1-db` are names.
-#[doc(hidden)]
 pub fn is_like_id(name: &str) -> bool {
     let is_digit = |c: char| bech32::Fe32::from_char(c).is_ok();
     let name = name.to_ascii_lowercase();

@@ -10,7 +10,6 @@ use super::Inner;
 /// A member that takes the calls of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct Candidate {
     /// Its id.
     pub id: NodeId,
@@ -27,7 +26,6 @@ pub struct Candidate {
 /// Gives a [`ServiceClient`](super::ServiceClient) its members. Once it is dropped, calls that find no
 /// member fail with [`Closed`](crate::ErrorKind::Closed).
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct CandidateSender {
     pub(super) client: Weak<Inner>,
     pub(super) in_use: oneshot::Sender<()>,

@@ -135,7 +135,6 @@ impl Message {
 }
 
 /// Decodes the input as a message of a shared value, and encodes it again. For the fuzzer.
-#[doc(hidden)]
 pub fn recode_shared(input: &Bytes) -> Option<Bytes> {
     Message::decode(input.clone()).as_ref().map(Message::encode)
 }

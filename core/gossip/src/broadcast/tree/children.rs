@@ -7,7 +7,6 @@ use rumormill_transport_api::NodeId;
 /// Returns the members about 1, 2, 3, 4, 8, 12, 16, 32 … places behind a node, of those that follow it in this order.
 ///
 /// A former child stays while it is near any of the places, or each join would cost every node new conns.
-#[doc(hidden)]
 pub fn choose_children(members: &[NodeId], former: &[NodeId]) -> Vec<NodeId> {
     let child = |place: usize| {
         // Half of the way to the places before and behind, so that the children keep their order.

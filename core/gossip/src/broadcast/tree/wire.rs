@@ -96,7 +96,6 @@ pub(crate) fn flow_of(whole: &[u8]) -> Flow {
 }
 
 /// Decodes a message of the tree, and encodes it again. For fuzz targets.
-#[doc(hidden)]
 pub fn recode_tree_message(whole: &[u8]) -> Option<Bytes> {
     // Other parts expand to the same message, so a compressed one need only be decoded.
     if let Ok(expanded) = Expanded::new(whole) {

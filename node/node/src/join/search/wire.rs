@@ -66,7 +66,6 @@ pub(super) fn short_id(node: NodeId) -> ShortId {
 }
 
 /// Decodes a message of the search for a cluster, and encodes it again. For the fuzz target.
-#[doc(hidden)]
 pub fn recode_search_message(bytes: &[u8]) -> Option<Vec<u8>> {
     Message::decode(bytes).map(|message| message.encode())
 }
