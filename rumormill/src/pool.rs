@@ -39,7 +39,7 @@
 //! - **A connection is checked before it is reused:** its reader is polled once, without waiting. The
 //!   connection is dropped if it has ended, or if the peer has sent an unsolicited message. The check
 //!   takes no data from a connection that is reused.
-//! - **A server is verified** if the transport encrypts: by the id in [`Target::expect`] or in the address
+//! - **A server is verified** if the transport encrypts: by the id in [`Target::expect`](crate::transport::Target::expect) or in the address
 //!   (`?expect=NODEID`), by the hash of its certificate, or by an authority. Without any of these, a dial fails with
 //!   [`Unverified`](crate::transport::Error::Unverified), except to a loopback address or `localhost`.
 //! - **Everything is bounded** by [`Limits`]: connections, idle connections, waiting checkouts and their time.

@@ -17,7 +17,7 @@ use crate::parts::frame::HEADER_LEN;
 ///
 /// - [`push_slice`](Self::push_slice) copies it into a buffer that all messages of the batch share.
 ///   It allocates nothing per message, and is the fastest way for messages of up to about 16 KiB.
-/// - [`push`](Self::push) takes over [`Bytes`], and is the fastest for longer messages and for those
+/// - [`push`](Self::push) takes over `Bytes`, and is the fastest for longer messages and for those
 ///   that several conns send.
 /// - [`push_parts`](Self::push_parts) does the same for a message of several slices, so that a
 ///   header and a signature can be put around a payload without copying it. The peer receives them
@@ -58,7 +58,7 @@ pub struct Batch {
     tail: usize,
     bytes: usize,
     largest: usize,
-    /// What is only needed to read single messages while there is a tail, or as [`Bytes`].
+    /// What is only needed to read single messages while there is a tail, or as `Bytes`.
     index: OnceLock<Index>,
 }
 

@@ -363,7 +363,7 @@ impl Endpoint {
 }
 
 impl EndpointInternals<'_> {
-    /// Like [`connect`](Self::connect), but dials once. For callers that have their own back-off.
+    /// Like [`connect`](Endpoint::connect), but dials once. For callers that have their own back-off.
     pub async fn connect_once(&self, addr: &Addr) -> Result<NodeId, Error> {
         self.connect_with(addr, Retry { attempts: 1, ..Retry::default() }).await
     }
@@ -395,8 +395,8 @@ impl EndpointInternals<'_> {
     }
 
     /// Sets the addresses that a peer advertises. They replace the addresses that were advertised
-    /// before, but not those of [`set_peer_addrs`](Self::set_peer_addrs) or
-    /// [`connect`](Self::connect).
+    /// before, but not those of [`set_peer_addrs`](Endpoint::set_peer_addrs) or
+    /// [`connect`](Endpoint::connect).
     ///
     /// Returns the addresses that [`Config::reach`] denies, which are not used, with the reason for
     /// each. The addresses of a name are checked at each dial.

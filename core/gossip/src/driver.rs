@@ -458,7 +458,7 @@ impl Gossip {
 }
 
 impl GossipInternals<'_> {
-    /// Like [`join`](Self::join), for a node to which the endpoint has just connected.
+    /// Like [`join`](Gossip::join), for a node to which the endpoint has just connected.
     pub async fn join_connected(&self, node: NodeId) -> Result<NodeId, JoinError> {
         let is_here = |member: &MemberInfo| member.node == node && member.standing.is_live();
         let mut asked = None;

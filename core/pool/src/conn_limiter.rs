@@ -25,7 +25,7 @@ use tokio::{
 /// Limits the open conns of a node: the links of its endpoint and the conns of its pool together.
 ///
 /// Each open conn holds a [`Permit`]; if none is left, tasks wait in order. An idle conn of the
-/// pool holds an [`IdleSlot`] instead, and is evicted first. An idle link keeps its permit, and is
+/// pool holds an `IdleSlot` instead, and is evicted first. An idle link keeps its permit, and is
 /// evicted if another link waits.
 ///
 /// An accepted conn that finds no permit gets a provisional one, of which there are a few beyond the

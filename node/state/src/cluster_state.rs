@@ -241,7 +241,7 @@ impl ClusterState {
 }
 
 impl ClusterStateInternals<'_> {
-    /// As [`update`](Self::update), even while the cluster does not admit this node. A reload needs that, since
+    /// As [`update`](ClusterState::update), even while the cluster does not admit this node. A reload needs that, since
     /// it may bring the ticket that does.
     pub fn apply(&self, mut edit: Edit) -> Result<(), StateError> {
         if self.driver.is_leaving.load(SeqCst) {
@@ -264,19 +264,19 @@ impl ClusterStateInternals<'_> {
         })
     }
 
-    /// Returns the error that [`update`](Self::update) would, and changes nothing.
+    /// Returns the error that [`update`](ClusterState::update) would, and changes nothing.
     pub fn check(&self, edit: &Edit) -> Result<(), StateError> {
         self.driver.peek(|replica| replica.edited(edit)).map(drop)
     }
 
-    /// As [`synced`](Self::synced), but waits only for the tags and the readiness of large states.
+    /// As [`synced`](ClusterState::synced), but waits only for the tags and the readiness of large states.
     pub async fn tags_synced(&self) {
         if !self.driver.synced().await {
             pending().await
         }
     }
 
-    /// Returns the present owners of a placement, if the program [follows](Self::owners) one with this name.
+    /// Returns the present owners of a placement, if the program [follows](ClusterState::owners) one with this name.
     pub fn followed_ownership(&self, name: &str) -> Option<Ownership> {
         self.followed.lock().named(name).map(|table| table.current())
     }
@@ -286,7 +286,7 @@ impl ClusterStateInternals<'_> {
         self.followed.lock().named(name).map(|table| table.placement.clone())
     }
 
-    /// As [`owners`](Self::owners), for a placement that does not count as one of the program.
+    /// As [`owners`](ClusterState::owners), for a placement that does not count as one of the program.
     pub fn unlisted_owners(&self, placement: Placement) -> Owners {
         self.followed.lock().get_unlisted(Observer::Member(self.driver.clone()), placement)
     }
@@ -337,7 +337,7 @@ impl ClusterStateInternals<'_> {
         self.driver.flushed().await;
     }
 
-    /// As [`watch_members`](Self::watch_members), but asks no member for its state.
+    /// As [`watch_members`](ClusterState::watch_members), but asks no member for its state.
     pub fn watch_known(&self) -> (View, MemberChanges) {
         MemberChanges::start(self.driver.passive_views(), Selector::default())
     }

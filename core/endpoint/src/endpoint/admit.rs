@@ -20,7 +20,7 @@ impl Endpoint {
 
 /// For gossip and for the admission of a node.
 impl EndpointInternals<'_> {
-    /// Like [`admits`](Self::admits), for a ticket whose signature was verified before. It checks what
+    /// Like [`admits`](Endpoint::admits), for a ticket whose signature was verified before. It checks what
     /// changes: the issuers, the revocations and the date.
     ///
     /// # Errors

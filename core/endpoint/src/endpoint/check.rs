@@ -14,7 +14,7 @@ use crate::{
     shared::inner::EndpointInner,
 };
 
-/// The result of [`Endpoint::check_peer_with`].
+/// The result of [`EndpointInternals::check_peer_with`].
 // Complete: a peer answers, refuses, or does neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {

@@ -51,7 +51,7 @@ impl Endpoint {
 }
 
 impl EndpointInternals<'_> {
-    /// Like [`send`](Self::send), but over a stream if one is available, however short the message
+    /// Like [`send`](Endpoint::send), but over a stream if one is available, however short the message
     /// is. `Ok` means queued, not arrived.
     ///
     /// # Errors

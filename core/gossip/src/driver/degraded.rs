@@ -29,13 +29,13 @@ impl Gossip {
 }
 
 impl GossipInternals<'_> {
-    /// Sets whether this node finds out that it is [degraded](Self::degraded_members), and tells the
+    /// Sets whether this node finds out that it is [degraded](Gossip::degraded_members), and tells the
     /// members. It takes effect within a probe interval. A `rumormill::Node` switches it on by default.
     pub fn set_degradation(&self, is_enabled: bool) {
         self.degraded.is_enabled.store(is_enabled, Relaxed);
     }
 
-    /// Returns a receiver of the [degraded members](Self::degraded_members).
+    /// Returns a receiver of the [degraded members](Gossip::degraded_members).
     pub fn watch_degraded(&self) -> watch::Receiver<Vec<NodeId>> {
         self.degraded.members.subscribe()
     }

@@ -28,7 +28,7 @@ impl Gossip {
 
 impl GossipInternals<'_> {
     /// Returns a future that ends at the first change of the members after this call, with false if the membership has
-    /// ended. Unlike the receivers of [`watch_records`](Self::watch_records), such futures wake in a repeatable order.
+    /// ended. Unlike the receivers of [`watch_records`](Gossip::watch_records), such futures wake in a repeatable order.
     pub fn members_changed(&self) -> impl Future<Output = bool> + use<> {
         let mut members = self.members.clone();
         drop(members.borrow_and_update());

@@ -113,7 +113,7 @@ impl Gossip {
 }
 
 impl GossipInternals<'_> {
-    /// Whether a [leave](Self::leave) has reached its timeout before the members confirmed all topic
+    /// Whether a [leave](Gossip::leave) has reached its timeout before the members confirmed all topic
     /// messages of this node. It is false until the leave has ended.
     pub fn has_undelivered_topics(&self) -> bool {
         self.topics.has_undelivered.load(Relaxed)

@@ -30,7 +30,8 @@ pub(crate) fn open(stream: TlsStream<TcpStream>, mut info: Info, guard: WatchGua
     info.renewal = guard.renewal();
     let guard = Arc::new(guard);
     let (read, write) = tokio::io::split(stream);
-    let reader = Watched { half: FrameReader::new(read, Framing::default()), _guard: guard.clone() };
+    let reader =
+        Watched { half: FrameReader::new(read, Framing::default()), _guard: guard.clone() };
     let writer = Watched { half: FrameWriter::new(write, Framing::default()), _guard: guard };
     AnyConn { info, reader: AnyReader::new(reader), writer: AnyWriter::new(writer) }
 }

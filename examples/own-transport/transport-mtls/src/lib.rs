@@ -60,11 +60,13 @@ impl Transport for Mtls {
             },
         };
         let stream = TcpStream::connect(host_port.to_string()).await.map_err(failed)?;
-        let (local, remote) = stream.local_addr().and_then(|it| Ok((it, stream.peer_addr()?))).map_err(failed)?;
+        let (local, remote) =
+            stream.local_addr().and_then(|it| Ok((it, stream.peer_addr()?))).map_err(failed)?;
         let (socket, stream) = Socket::share(stream).map_err(failed)?;
 
         let name = self.tls.server_name(target, &host_port.certificate_name(), remote)?;
-        let server_name = ServerName::try_from(name.clone()).map_err(|it| Error::protocol(it.to_string()))?;
+        let server_name =
+            ServerName::try_from(name.clone()).map_err(|it| Error::protocol(it.to_string()))?;
         self.tls.catch_up().await;
         let watch = self.tls.watch();
         let connector = TlsConnector::from(self.tls.client().clone());

@@ -72,7 +72,9 @@ async fn handshake(tls: Tls, stream: TcpStream, mut info: Info) -> Result<AnyCon
     let (socket, stream) = Socket::share(stream).map_err(failed)?;
     let watch = tls.watch();
     let accepted = TlsAcceptor::from(tls.server().clone()).accept(stream).await;
-    let stream = accepted.inspect_err(|error| tls.log_stream_refusal(&info.remote, error)).map_err(failed)?;
+    let stream = accepted
+        .inspect_err(|error| tls.log_stream_refusal(&info.remote, error))
+        .map_err(failed)?;
 
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     info.proof = Some(tls.dialer_identity(chain)?);

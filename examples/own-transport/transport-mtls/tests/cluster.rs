@@ -55,9 +55,11 @@ fn write_files(folder: &Path, authority: &Authority, name: &str) -> PkiFiles {
     let key = KeyPair::generate().unwrap();
     let cert = CertificateParams::new([name.into()]).unwrap().signed_by(&key, authority).unwrap();
     let [ca, cert, key] =
-        [("ca", authority.pem()), ("cert", cert.pem()), ("key", key.serialize_pem())].map(|(name, pem)| {
-            fs::write(folder.join(name), pem).unwrap();
-            folder.join(name)
-        });
+        [("ca", authority.pem()), ("cert", cert.pem()), ("key", key.serialize_pem())].map(
+            |(name, pem)| {
+                fs::write(folder.join(name), pem).unwrap();
+                folder.join(name)
+            },
+        );
     PkiFiles { ca, cert, key }
 }
