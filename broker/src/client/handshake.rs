@@ -207,7 +207,7 @@ impl Handshake<'_> {
             && let Some(renewal) = self.info.renewal.take()
         {
             let handover;
-            (handover, self.reader, self.writer) = Handover::new(self.reader, self.writer);
+            (handover, self.reader, self.writer) = Handover::new(self.reader, self.writer, idle);
             let expect_broker = self.config.expect_broker;
             let addr = addr.clone();
             renewer =

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future::pending};
 
 use rumormill_transport_api::{Addr, NodeId, Renewal};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::{
     error::ConnectAttemptError,
@@ -11,7 +11,7 @@ use super::{
     inner::ClientInner,
 };
 use crate::{
-    ClientConfig, Side,
+    ClientConfig,
     handover::Handover,
     wire::{Continue, RefusedWhy},
 };
@@ -40,8 +40,8 @@ pub(super) async fn keep_renewed(inner: &ClientInner, renewer: Option<Renewer>) 
 impl Renewer {
     async fn renew(&self, inner: &ClientInner) -> Option<Renewal> {
         self.renewal.due().await;
-        let Established { reader, writer, idle, renewal, .. } = self.connect(inner).await?;
-        timeout(idle, self.handover.move_to(Side::Client, reader, writer)).await.ok()??;
+        let Established { reader, writer, renewal, .. } = self.connect(inner).await?;
+        self.handover.lead(reader, writer).await?;
         tracing::debug!(addr = %self.addr, "the client has moved to a conn with current certificates");
         renewal
     }

@@ -16,9 +16,9 @@ use super::{
     write_loop::WriteLoop,
 };
 use crate::{
-    CutReason, Side,
+    CutReason,
     handover::Handover,
-    wire::{BrokerFrame, MOVED, RefusedWhy, Succession},
+    wire::{BrokerFrame, RefusedWhy, Succession},
 };
 
 /// Runs a conn to its end, and counts how it ended.
@@ -59,12 +59,19 @@ async fn run_conn(
     let (_movable, mut reader, writer) = match established.succession {
         None => (None, reader, writer),
         Some((Succession::First, id)) => {
-            let (handover, reader, writer) = Handover::new(reader, writer);
+            let (handover, reader, writer) = Handover::new(reader, writer, idle);
             (Some(inner.movable.add((id, identities.clone()), handover)), reader, writer)
         }
         Some((Succession::Later, id)) => {
-            let moving = Box::pin(take_over(inner.movable.get(&(id, identities)), reader, writer));
-            let has_moved = timeout(idle, moving).await == Ok(Some(()));
+            let Some(client) = inner.movable.get(&(id, identities)) else {
+                let text = "no client with this identity has that conn";
+                drop(
+                    timeout(LINGER_TIMEOUT, refuse(RefusedWhy::Unexpected, text, reader, writer))
+                        .await,
+                );
+                return CloseReason::Cut(CutReason::Handshake);
+            };
+            let has_moved = Box::pin(client.follow(reader, writer)).await.is_some();
             tracing::debug!(conn = %conn.label(), has_moved, "a client has asked to move to a conn");
             return if has_moved {
                 CloseReason::Closed
@@ -98,21 +105,6 @@ async fn run_conn(
         flush_and_close(guard, tasks, reader).await;
     }
     reason
-}
-
-/// Moves a client to this conn, or refuses the conn if there is no such client. The caller sets a deadline.
-async fn take_over(
-    client: Option<Handover>,
-    reader: AnyReader,
-    mut writer: AnyWriter,
-) -> Option<()> {
-    let Some(client) = client else {
-        let text = "no client with this identity has that conn";
-        refuse(RefusedWhy::Unexpected, text, reader, writer).await;
-        return None;
-    };
-    writer.send(&mut Batch::from_iter([Bytes::from_static(MOVED)])).await.ok()?;
-    client.move_to(Side::Broker, reader, writer).await
 }
 
 /// Lets the write loop finish, and goes on reading in the meantime: with several transports, unread

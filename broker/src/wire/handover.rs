@@ -47,7 +47,7 @@ impl Continue {
     }
 }
 
-/// The last frame of either side on a conn that it leaves, and the broker's reply to a Continue.
+/// The last frame of either side on a conn that it leaves, and its first one after a Continue.
 pub(crate) const MOVED: &[u8] = &[0x0c];
 const CONTINUE: u8 = 0x0b;
 const HANDOVER_FEATURE: u8 = 4;
