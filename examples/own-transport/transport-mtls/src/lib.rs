@@ -59,7 +59,8 @@ impl Transport for Mtls {
                 None => Error::Unreachable { addr: addr.clone(), source },
             },
         };
-        let stream = TcpStream::connect(host_port.to_string()).await.map_err(failed)?;
+        let sockets = host_port.resolve_all().await.map_err(failed)?;
+        let stream = TcpStream::connect(&sockets[..]).await.map_err(failed)?;
         let (local, remote) =
             stream.local_addr().and_then(|it| Ok((it, stream.peer_addr()?))).map_err(failed)?;
         let (socket, stream) = Socket::share(stream).map_err(failed)?;
@@ -81,8 +82,7 @@ impl Transport for Mtls {
 
     async fn listen(&self, addr: &Addr) -> Result<MtlsListener> {
         addr.options().check(FACTORY.options)?;
-        let host_port = SYNTAX.parse(addr, AddrUse::Listen)?;
-        MtlsListener::bind(&host_port, self.tls.clone(), self.counters.clone()).await
+        MtlsListener::bind(addr, self.tls.clone(), self.counters.clone()).await
     }
 
     fn describe_addr(&self, addr: &Addr) -> Result<AddrInfo> {

@@ -1,17 +1,17 @@
 //! Accepts conns, and runs their handshakes side by side.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use rumormill_identity::tls::Tls;
 use rumormill_transport_api::{
-    AcceptErrors, Addr, AnyConn, AnyReader, AnyWriter, Counters, Error, Handshakes, HostPort, Info,
+    AcceptErrors, Addr, AddrUse, AnyConn, AnyReader, AnyWriter, Counters, Error, Handshakes, Info,
     Listener, Result,
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    FACTORY, addr_of,
+    FACTORY, SYNTAX, addr_of,
     conn::{self, Socket},
 };
 
@@ -23,9 +23,14 @@ pub(crate) struct MtlsListener {
 }
 
 impl MtlsListener {
-    pub(crate) async fn bind(at: &HostPort, tls: Tls, counters: Arc<Counters>) -> Result<Self> {
-        let failed = |source| Error::io(format!("binding {at}"), source);
-        let socket = TcpListener::bind(at.to_string()).await.map_err(failed)?;
+    pub(crate) async fn bind(addr: &Addr, tls: Tls, counters: Arc<Counters>) -> Result<Self> {
+        let at = SYNTAX.parse(addr, AddrUse::Listen)?;
+        let failed = |source: io::Error| match source.kind() {
+            io::ErrorKind::AddrInUse => Error::InUse { addr: addr.clone() },
+            _ => Error::io(format!("binding {addr}"), source),
+        };
+        let sockets = at.resolve_all().await.map_err(failed)?;
+        let socket = TcpListener::bind(&sockets[..]).await.map_err(failed)?;
         let addr = addr_of(socket.local_addr().map_err(failed)?)?;
         let handshakes = Handshakes::new(1024, Duration::from_secs(5), counters);
         Ok(Self { socket, addr, tls, handshakes })
