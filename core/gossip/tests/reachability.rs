@@ -150,3 +150,20 @@ async fn a_failed_dial_of_a_member_that_is_no_neighbor_causes_no_warning() {
     pass(Duration::from_secs(40)).await;
     assert_eq!(log.find(&["cannot reach it"]), [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_firewall_is_blamed_for_a_relay_that_a_setting_makes_necessary() {
+    let (network, log) = (Network::new(7), Warnings::capture());
+    let alice = Node::start(&network, "alice", false).await;
+    let bob = Node::start(&network, "bob", true).await;
+    let carol = Node::start(&network, "carol", true).await;
+    for node in [&alice, &bob, &carol] {
+        node.gossip.internals().set_relaying(true);
+    }
+    for node in [&bob, &carol] {
+        node.gossip.join(&alice.addr).await.expect("alice is a member");
+    }
+    pass(Duration::from_secs(120)).await;
+    assert!(bob.endpoint.peer_status(carol.node()).is_some_and(|status| status.is_relayed));
+    assert_eq!(log.find(&[]), log.find(&["is not dialled", "reach.local"]));
+}
