@@ -8,11 +8,15 @@
 //!
 //! docs/reference/admin-api.md lists the requests, their responses, and the limits of the server.
 
-// The manual of 0.14 names this path.
+#[cfg(feature = "broker")]
+pub use rumormill_host::admin::default_broker_socket;
 #[cfg(unix)]
 pub use rumormill_host::admin::inherit;
+pub use rumormill_host::admin::{
+    AdminAddr, AdminAddrParseError, Client, ClientError, Dashboard, Error, Hooks, Lines, Reload,
+    default_socket,
+};
+
+// The manual of 0.14 names this path.
 #[doc(hidden)]
 pub use rumormill_host::admin::json;
-pub use rumormill_host::admin::{
-    AdminAddr, AdminAddrParseError, Client, ClientError, Error, Hooks, Lines, Reload,
-};

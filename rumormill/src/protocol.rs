@@ -6,8 +6,7 @@
 //! nodes or of this node. A `rumormill::Node` has the same methods.
 //!
 //! ```
-//! use bytes::Bytes;
-//! use rumormill::{Protocol, protocol::Protocols};
+//! use rumormill::{Protocol, protocol::Protocols, transport::bytes::Bytes};
 //! # use rumormill_transport_api::NodeId;
 //!
 //! # async fn example(protocols: Protocols, member: NodeId) -> Result<(), Box<dyn std::error::Error>> {

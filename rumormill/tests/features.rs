@@ -89,6 +89,7 @@ const LAYERS: &[&str] = &[
     "nats",
     "nats-tls",
     "node",
+    "pool",
     "postgres",
     "ring",
     "serde",

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_pool::{DialPolicy, Retry};
+use rumormill_pool::{DialPolicy, Limits as PoolLimits, Retry};
 use rumormill_transport_api::Timeouts;
 
 use crate::{
     admission::Admission,
     clock::Clock,
     limits::queue::{OVERHEAD, QueueLimits},
-    pool,
 };
 
 /// The configuration of an endpoint.
@@ -68,7 +67,7 @@ pub struct Config {
     /// timeout of a dial, are dropped and counted as [`Rejected::Crowded`](crate::Rejected::Crowded).
     pub max_conns: usize,
     /// The limits and timeouts of the pool. Its `conns` has no effect here.
-    pub pool: pool::Limits,
+    pub pool: PoolLimits,
     /// The maximum number of accepted conns, of all listeners together; further ones wait to be
     /// accepted. A source (an IPv4 address, or 64 bits of an IPv6 address) gets at most half of
     /// them, and a quarter for conns whose peers are not authenticated yet; its further conns are
@@ -117,7 +116,7 @@ impl Config {
             inbox: QueueLimits { messages: 4096, bytes: 64 << 20 },
             max_peers: 16_384,
             max_conns: 1000,
-            pool: pool::Limits::default(),
+            pool: PoolLimits::default(),
             max_accepted: 1000,
             timeouts: Timeouts::lan(),
             idle: Duration::from_secs(90),

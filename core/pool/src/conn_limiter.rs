@@ -101,6 +101,7 @@ struct Release {
 pub struct IdleSlot(Arc<Usage>);
 
 /// All permits are in use, and none was released in time.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("all {limit} conns are in use, and none was released in time; raise `conns`")]
 pub struct LimitReached {

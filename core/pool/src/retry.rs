@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep_until};
 /// asks for the [`delay`](Self::delay) instead, which takes a given `rng` and reads no clock.
 ///
 /// ```
-/// # mod rumormill { pub use rumormill_endpoint as endpoint; }
-/// use rumormill::endpoint::Retry;
+/// # mod rumormill { pub use rumormill_pool as pool; }
+/// use rumormill::pool::Retry;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> std::io::Result<()> {

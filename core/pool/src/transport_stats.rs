@@ -28,6 +28,7 @@ pub struct TransportCounters {
 }
 
 /// A duration that is measured.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Copy, Debug)]
 pub enum Latency {
     Dial,
@@ -36,6 +37,7 @@ pub enum Latency {
 }
 
 /// The direction of frames, seen from this node.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Copy, Debug)]
 pub enum Direction {
     In,
@@ -43,6 +45,7 @@ pub enum Direction {
 }
 
 /// Which side has opened a conn.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Copy, Debug)]
 pub enum Opened {
     Accepted,

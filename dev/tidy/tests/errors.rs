@@ -9,6 +9,7 @@ const DERIVED: &[&str] = &[
     "DisconnectReason",
     "ErrorKind",
     "Fault",
+    "LimitReached",
     "NoPeer",
     // These say why the bytes of a peer were dropped.
     "ExchangeError",

@@ -6,6 +6,7 @@ pub use rumormill_identity::tls::{LiveCredentials as LiveCertificates, MutualTls
 pub use unavailable::{LiveCertificates, MutualTls};
 
 #[cfg(not(feature = "identity"))]
+#[expect(missing_docs, reason = "the types that these stand for have the docs")]
 mod unavailable {
     use std::convert::Infallible;
 

@@ -15,6 +15,7 @@ use tracing::debug;
 use super::policy::DialPolicy;
 
 /// The transport for the dials of one address.
+// Complete: only the crates of one release use it.
 pub struct CheckedTransport<'a> {
     /// For all but dials.
     pub inner: AnyTransport,

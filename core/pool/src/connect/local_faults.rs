@@ -40,6 +40,7 @@ struct Fault {
 }
 
 /// A dial that has just failed.
+// Complete: only the crates of one release use it.
 #[derive(Clone, Copy, Debug)]
 pub struct FailedDial<'a> {
     pub addr: &'a Addr,

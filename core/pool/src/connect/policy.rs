@@ -23,8 +23,8 @@ use rumormill_transport_api::{
 /// resolves a name at each dial, and dials only those of its addresses that are allowed.
 ///
 /// ```
-/// # mod rumormill { pub use {rumormill_endpoint as endpoint, rumormill_transport_api as transport}; }
-/// use rumormill::{endpoint::DialPolicy, transport::Caps};
+/// # mod rumormill { pub use {rumormill_pool as pool, rumormill_transport_api as transport}; }
+/// use rumormill::{pool::DialPolicy, transport::Caps};
 ///
 /// let policy = DialPolicy { networks: vec!["10.0.0.0/8".parse()?], ..DialPolicy::default() };
 /// assert!(policy.allows(&"tcp://10.1.2.3:7946".parse()?, &Caps::STREAM).is_ok());

@@ -26,6 +26,7 @@ tokio::task_local! {
 pub struct Race<'a, K, T>(Vec<Attempt<'a, K, T>>);
 
 /// No attempt of a race is needed any more.
+// Complete: only the crates of one release use it.
 pub struct Obsolete;
 
 struct Attempt<'a, K, T> {
