@@ -23,5 +23,5 @@
 //! ```
 
 pub use rumormill_broker::nats::{
-    AttachError, OPTIONS, SCHEME, UplinkDropped, UplinkStats, check_addr,
+    AttachError, OPTIONS, SCHEME, UplinkDropped, UplinkStats, check_addr, parse_nkey,
 };
