@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rumormill::{Admission, Node, identity::PkiFiles};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::time::{interval, timeout};
 use transport_mtls as _;
 
@@ -57,7 +57,10 @@ fn write_files(folder: &Path, authority: &Authority, name: &str) -> PkiFiles {
     let [ca, cert, key] =
         [("ca", authority.pem()), ("cert", cert.pem()), ("key", key.serialize_pem())].map(
             |(name, pem)| {
-                fs::write(folder.join(name), pem).unwrap();
+                // Only its owner can read a temporary file, as a key requires.
+                let file = NamedTempFile::new_in(folder).unwrap();
+                fs::write(&file, pem).unwrap();
+                file.persist(folder.join(name)).unwrap();
                 folder.join(name)
             },
         );
