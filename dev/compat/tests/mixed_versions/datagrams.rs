@@ -33,13 +33,13 @@ pub(crate) fn check(programs: &Programs) -> Outcome {
             load.spawn(request_forever(caller.clone(), id, index, replies.clone()));
         }
         wait_for_replies(&replies).await?;
-        let session = caller.endpoint().live_session(id);
+        let session = caller.endpoint().internals().live_session(id);
 
         let replace = || server.replace().map_err(|error| error.to_string());
         let server = spawn_blocking(replace).await??;
         caller.operator().join(&server.addr.parse()?).await?;
         wait_for_replies(&replies).await?;
-        assert_ne!(caller.endpoint().live_session(id), session);
+        assert_ne!(caller.endpoint().internals().live_session(id), session);
         assert!(load.try_join_next().is_none(), "a reply was wrong");
         check_nothing_is_malformed(&server, "rumormill_rejected_total")
     })
