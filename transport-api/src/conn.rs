@@ -1,6 +1,9 @@
 //! Open connections, their two halves, and the targets of dials.
 
-use std::sync::Arc;
+use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
 
 use tokio::sync::SetOnce;
 
@@ -64,6 +67,10 @@ pub struct Info {
 /// The conn still works. Its user dials again, and closes it once nothing is in flight. Clones share the request.
 #[derive(Clone, Debug, Default)]
 pub struct Renewal(Arc<SetOnce<()>>);
+
+// `Info` has always had these traits. A panic cannot leave the one flag half changed.
+impl UnwindSafe for Renewal {}
+impl RefUnwindSafe for Renewal {}
 
 impl Renewal {
     /// Makes the renewal due.
