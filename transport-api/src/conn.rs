@@ -57,7 +57,7 @@ pub struct Info {
     /// where that is. That holds for a proxy that has sent the PROXY protocol, and for every conn that a
     /// listener for browsers accepts, since it cannot recognize a proxy.
     pub forwarded: bool,
-    /// Says when the dialer should replace the conn. Only a dialled conn that rests on certificates of an
+    /// Says when the dialer should replace the conn. Only a dialled conn that depends on certificates of an
     /// authority has one.
     pub renewal: Option<Renewal>,
 }
